@@ -7,7 +7,6 @@ mod database;
 mod decode;
 mod key;
 mod report;
-mod resp;
 mod server;
 mod source;
 mod stream;

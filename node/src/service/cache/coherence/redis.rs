@@ -7,7 +7,6 @@ mod durability;
 mod error;
 mod fence;
 mod info;
-mod resp;
 
 use std::{io, time::Duration};
 
@@ -15,29 +14,29 @@ use bytes::Bytes;
 use lockstep_model::{
     Millis,
     cache::{
-        id::CacheValue,
+        id::{CacheValue, MAX_VALUE_BYTES},
         store::redis::{Redis, Text},
     },
 };
+use lockstep_resp::{Connection, Pipeline, Reply};
 use tokio::time::timeout;
 
+use self::info::Info;
 pub use self::{
     address::{Address, BadAddress},
     durability::Durability,
     error::RedisError,
     fence::{Change, Fence},
 };
-use self::{
-    info::Info,
-    resp::{Commands, Connection, Reply},
-};
-use crate::net::transport::tls::OutsideTls;
+use crate::net::transport::{self, tls::OutsideTls};
 
 /// What the cluster's own keys begin with, after the namespace's prefix. Clients cannot use such keys.
 pub const RESERVED: &str = "__lockstep__:";
 
 /// How long Redis may take to answer: it does within milliseconds, and syncs its disk within seconds.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Memory for one reply: the largest is a value with its header.
+const MAX_REPLY_BYTES: usize = MAX_VALUE_BYTES + 1_024;
 
 /// Is refused wherever a batch would be, and changes nothing: `KEYS[1]` does not exist.
 const TRY_WRITING: &str = "\
@@ -84,15 +83,15 @@ impl Session {
             authorities: redis.authorities.as_str(),
             identity: redis.identity.reveal(),
         });
-        let opened = Connection::open(&to.host, to.port, tls).await;
-        let connection = opened.map_err(|source| RedisError::lost(address.clone(), source))?;
+        let opened = transport::outside(&to.host, to.port, tls).await;
+        let stream = opened.map_err(|source| RedisError::lost(address.clone(), source))?;
         let mut session = Self {
-            connection,
+            connection: Connection::new(stream, MAX_REPLY_BYTES),
             address,
             prefix: redis.prefix.clone(),
             info: Info::default(),
         };
-        let mut commands = Commands::default();
+        let mut commands = Pipeline::default();
         let password = redis.password.reveal().as_bytes();
         match &to.user {
             Some(user) => commands.add(&[b"AUTH", user.as_bytes(), password]),
@@ -104,7 +103,7 @@ impl Session {
         let answers = session.send(commands).await?;
         // Counted from the end, because the login may be missing. An ACL often withholds INFO, as a dangerous command.
         for (answer, is_needed) in answers.iter().rev().zip([false, to.database != 0, true]) {
-            if is_needed || !answer.is_withheld() {
+            if is_needed || !is_withheld(answer) {
                 session.accept(answer)?;
             }
         }
@@ -136,7 +135,7 @@ impl Session {
         if self.info.field("maxmemory_policy").is_none() {
             return Ok(());
         }
-        let mut commands = Commands::default();
+        let mut commands = Pipeline::default();
         commands.add(&[b"INFO", b"memory"]);
         let info = Info::of(&self.send(commands).await?);
         self.check_settings(&info)
@@ -148,19 +147,19 @@ impl Session {
     /// Why not.
     pub async fn check_writing(&mut self) -> Result<(), RedisError> {
         let name = self.name(probe().as_bytes());
-        let mut commands = Commands::default();
+        let mut commands = Pipeline::default();
         commands.add(&[b"EVAL", TRY_WRITING.as_bytes(), b"1", &name]);
         self.ask(commands).await.map(drop)
     }
 
-    async fn send(&mut self, commands: Commands) -> Result<Vec<Reply>, RedisError> {
-        let asked = timeout(ANSWER_TIMEOUT, self.connection.ask(commands)).await;
+    async fn send(&mut self, commands: Pipeline) -> Result<Vec<Reply>, RedisError> {
+        let asked = timeout(ANSWER_TIMEOUT, self.connection.send(&commands)).await;
         let answers = asked.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         answers.map_err(|source| RedisError::lost(self.address.clone(), source))
     }
 
     /// Asks, and takes no refusal for an answer but those that [`Self::accept`] does.
-    async fn ask(&mut self, commands: Commands) -> Result<Vec<Reply>, RedisError> {
+    async fn ask(&mut self, commands: Pipeline) -> Result<Vec<Reply>, RedisError> {
         let answers = self.send(commands).await?;
         answers.iter().try_for_each(|answer| self.accept(answer))?;
         Ok(answers)
@@ -173,12 +172,12 @@ impl Session {
             "ERR AUTH <password> called without any password",
             "ERR Client sent AUTH, but no password",
         ];
-        match answer.refusal() {
-            Some(words) if !HARMLESS.iter().any(|start| words.starts_with(start)) => {
-                Err(RedisError::refused(self.address.clone(), words))
-            }
-            Some(_) | None => Ok(()),
+        if let Reply::Error(words) = answer
+            && !HARMLESS.iter().any(|start| words.starts_with(start))
+        {
+            return Err(RedisError::refused(self.address.clone(), words));
         }
+        Ok(())
     }
 
     fn name(&self, key: &[u8]) -> Vec<u8> {
@@ -190,7 +189,7 @@ impl Session {
     /// # Errors
     /// As [`Self::open`].
     pub async fn read(&mut self, keys: &[Bytes]) -> Result<Vec<Found>, RedisError> {
-        let mut commands = Commands::default();
+        let mut commands = Pipeline::default();
         for key in keys {
             let name = self.name(key);
             // The time first: a value that goes in between is not taken to live for ever.
@@ -200,15 +199,20 @@ impl Session {
         let answers = self.ask(commands).await?;
         let answers = answers.chunks(2).map(|answer| match answer {
             // Nor is one that comes in between: -2 says that there was no key yet.
-            [Reply::Number(left @ -1..), Reply::Value(Some(value))] => {
+            [Reply::Integer(left @ -1..), Reply::String(value)] => {
                 let left = u64::try_from(*left).ok().map(|left| Millis(left.max(1)));
                 CacheValue::new(value).map_or(Found::Foreign, |value| Found::Value(value, left))
             }
-            [_, Reply::Refused(_) | Reply::TooLong] => Found::Foreign,
+            [_, Reply::Error(_) | Reply::TooLarge] => Found::Foreign,
             _ => Found::Nothing,
         });
         Ok(answers.collect())
     }
+}
+
+/// True if the command is not for this user, or was renamed.
+fn is_withheld(answer: &Reply) -> bool {
+    matches!(answer, Reply::Error(words) if words.starts_with("NOPERM") || words.starts_with("ERR unknown command"))
 }
 
 /// A key that never exists.

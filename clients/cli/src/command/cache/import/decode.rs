@@ -6,11 +6,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use lockstep_client::{CollectionKind, Element};
+use lockstep_resp::Reply;
 
-use super::{
-    key::{KeyError, KeyKind, Ttl, Value},
-    resp::Reply,
-};
+use super::key::{KeyError, KeyKind, Ttl, Value};
 
 pub(super) fn error(reply: Reply) -> KeyError {
     match reply {

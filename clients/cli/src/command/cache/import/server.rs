@@ -2,20 +2,25 @@
 //!
 //! Invariant: a cursor goes only to the process that gave it out. Another would silently skip keys.
 
-use std::{io, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
-use tokio::time::{sleep, timeout};
-
-use super::{
-    address::Address,
-    resp::{Connection, Pipeline, Reply},
+use lockstep_resp::{Connection, Pipeline, Reply};
+use rustls::pki_types::ServerName;
+use tokio::{
+    net::TcpStream,
+    time::{sleep, timeout},
 };
+use tokio_rustls::TlsConnector;
+
+use super::address::Address;
 use crate::{command::cache::namespace::PASSWORD_VARIABLE, exit::Failure};
 
 /// How many databases the Redis port has.
 pub(super) const DATABASES: u32 = 64;
 /// For connecting and logging in.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Memory for one reply. Sizes are estimated before a read, so only a wrong estimate reaches this.
+const MAX_REPLY_BYTES: usize = 512 << 20;
 /// Pauses before each new connection, in milliseconds: enough for an idle timeout or a proxy's restart.
 const RECONNECT_PAUSES: [u64; 3] = [0, 500, 2_000];
 
@@ -142,6 +147,17 @@ impl Server {
     }
 }
 
+async fn open(address: &Address) -> io::Result<Connection> {
+    let tcp = TcpStream::connect((address.host.as_str(), address.port)).await?;
+    tcp.set_nodelay(true)?;
+    let Some(config) = &address.tls else {
+        return Ok(Connection::new(tcp, MAX_REPLY_BYTES));
+    };
+    let name = ServerName::try_from(address.host.clone()).map_err(io::Error::other)?;
+    let tls = Box::pin(TlsConnector::from(Arc::clone(config)).connect(name, tcp)).await?;
+    Ok(Connection::new(tls, MAX_REPLY_BYTES))
+}
+
 /// A connection, and the server's `INFO`.
 async fn log_in(address: &Address, database: u32) -> Result<(Connection, String), Failure> {
     let mut pipeline = Pipeline::default();
@@ -155,7 +171,7 @@ async fn log_in(address: &Address, database: u32) -> Result<(Connection, String)
     }
     pipeline.add(&[b"INFO"]);
     let opened = timeout(CONNECT_TIMEOUT, async {
-        let mut connection = Connection::open(address).await?;
+        let mut connection = open(address).await?;
         let replies = connection.send(&pipeline).await?;
         io::Result::Ok((connection, replies))
     });

@@ -10,11 +10,11 @@ use std::{
 use bytes::Bytes;
 use lockstep_client::{CollectionKind, Element};
 use lockstep_model::cache::id::MAX_VALUE_BYTES;
+use lockstep_resp::{Pipeline, Reply};
 
 use super::{
     decode,
     key::{Content, FieldTtls, KeyError, KeyInfo, KeyKind, Ttl, Value},
-    resp::{Pipeline, Reply},
     server::Server,
     stream,
 };

@@ -8,11 +8,11 @@ use std::{collections::HashMap, iter};
 use bytes::Bytes;
 use lockstep_client::{StreamEntry, StreamItem};
 use lockstep_model::cache::collection::stream::StreamId;
+use lockstep_resp::Reply;
 
 use super::{
     decode::{array, count, string, unexpected},
     key::{KeyError, KeyInfo},
-    resp::Reply,
     server::Server,
 };
 

@@ -5,11 +5,9 @@
 //! `WAITAOF` blocks its connection, so it gets its own. It covers all that the server took before that connection's
 //! last write, so a short-lived marker is written first.
 
-use super::{
-    Fence, RedisError, Session,
-    info::Info,
-    resp::{Commands, Reply},
-};
+use lockstep_resp::{Pipeline, Reply};
+
+use super::{Fence, RedisError, Session, info::Info};
 
 /// The first version with `WAITAOF`.
 const SINCE: (u32, u32) = (7, 2);
@@ -50,14 +48,14 @@ impl Durability {
             return Ok(false);
         }
         let marker = format!("{}:synced", fence.name).into_bytes();
-        let mut commands = Commands::default();
+        let mut commands = Pipeline::default();
         commands.add(&[b"SET", &marker, b"", b"PX", WAIT_MS]);
         commands.add(&[b"INFO", b"replication"]);
         let Some(replicas) = Info::of(&session.ask(commands).await?).replicas() else {
             return Ok(false);
         };
         self.replicas = self.replicas.max(replicas);
-        let mut commands = Commands::default();
+        let mut commands = Pipeline::default();
         commands.add(&[
             b"WAITAOF",
             b"1",
@@ -65,6 +63,11 @@ impl Durability {
             WAIT_MS,
         ]);
         let answers = session.ask(commands).await?;
-        Ok(matches!(answers[..], [Reply::Pair(1, synced)] if synced >= self.replicas))
+        let [Reply::Array(synced)] = answers.as_slice() else {
+            return Ok(false);
+        };
+        Ok(
+            matches!(synced[..], [Reply::Integer(1), Reply::Integer(replicas)] if replicas >= self.replicas),
+        )
     }
 }

@@ -12,11 +12,9 @@ use lockstep_model::{
         store::redis::Redis,
     },
 };
+use lockstep_resp::{Pipeline, Reply};
 
-use super::{
-    RESERVED, RedisError, Session,
-    resp::{Commands, Reply},
-};
+use super::{RESERVED, RedisError, Session};
 
 /// Sets `KEYS[1]` to `ARGV[1]`, also in a full Redis: that lets a script go on once it has written, and never refuses a
 /// deletion. <https://redis.io/docs/latest/develop/programmability/eval-intro>
@@ -99,11 +97,11 @@ impl Session {
     /// # Errors
     /// As [`Self::open`], or if Redis takes no writes at all.
     pub async fn put_up(&mut self, fence: &Fence) -> Result<ChangeNumber, RedisError> {
-        let mut commands = Commands::default();
+        let mut commands = Pipeline::default();
         commands.add(&["EVAL", PUT_UP, "1", &fence.name, &fence.owner].map(str::as_bytes));
         commands.add(&[b"GET", fence.progress.as_bytes()]);
         let answers = self.ask(commands).await?;
-        let Some(Reply::Value(Some(progress))) = answers.last() else {
+        let Some(Reply::String(progress)) = answers.last() else {
             return Ok(ChangeNumber::default());
         };
         let number = progress.strip_prefix(fence.history.as_bytes());
@@ -136,10 +134,10 @@ impl Session {
         for (life, value) in &arguments {
             words.extend([life.as_bytes(), value]);
         }
-        let mut commands = Commands::default();
+        let mut commands = Pipeline::default();
         commands.add(&words);
         match self.ask(commands).await?.as_slice() {
-            [Reply::Number(foreign @ 0..)] => Ok(foreign.unsigned_abs()),
+            [Reply::Integer(foreign @ 0..)] => Ok(foreign.unsigned_abs()),
             _ => Err(RedisError::FencedOff {
                 address: self.address.clone(),
             }),

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a field that is missing or malformed is unknown, never an error.
 
-use super::resp::Reply;
+use lockstep_resp::Reply;
 
 /// See the module.
 #[derive(Default)]
@@ -11,7 +11,7 @@ pub(super) struct Info(String);
 impl Info {
     /// From the answers to commands of which `INFO` was the last.
     pub(super) fn of(answers: &[Reply]) -> Self {
-        let Some(Reply::Value(Some(text))) = answers.last() else {
+        let Some(Reply::String(text)) = answers.last() else {
             return Self::default();
         };
         Self(String::from_utf8_lossy(text).into_owned())
