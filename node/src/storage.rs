@@ -51,7 +51,7 @@ use lockstep_model::ShardId;
 
 pub use self::{
     bodies::{
-        body_store::{BodyStore, LastEntry},
+        body_store::{BodyStore, LastEntry, READS_IN_A_ROW},
         pin::BodyPin,
     },
     claim::AlreadyOpen,

@@ -27,7 +27,7 @@ use crate::{
         responder::OnComplete,
         types::{BatchBytes, TypeConfig},
     },
-    storage::{BodyPin, LastEntry, Level, Storage},
+    storage::{BodyPin, LastEntry, Level, READS_IN_A_ROW, Storage},
     telemetry::metrics,
 };
 
@@ -45,8 +45,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const COSTLY_BYTES: u64 = 256 << 10;
 /// How long a backup may keep a backlog from being drained. Draining is what gives a full node its memory back.
 const MAX_DELIVERY_PAUSE: Duration = Duration::from_secs(60);
-/// Bodies of a page that are read at once.
-const READS_AT_ONCE: usize = 64;
+/// Entries, or rows of bodies, that are read at once: as many as a shard reads, so others wait for one at most.
+const READS_AT_ONCE: usize = 8;
 /// Fewer bodies of an entry are read one by one: they may be all that is alive of it.
 const MIN_RUN: usize = 16;
 
@@ -239,22 +239,29 @@ impl Frozen<'_> {
         let bytes: usize = wanted.iter().map(|body| body.length as usize).sum();
         let buffers = self.replica.memory.buffers();
         let _charge = buffers.reserve(bytes).await;
-        let mut reads = Vec::new();
-        for run in wanted.chunk_by(|one, next| one.index == next.index) {
-            let together = if is_most_of_entry(run) { run.len() } else { 1 };
-            for bodies in run.chunks(together) {
-                reads.push(self.read(bodies).boxed());
-            }
-        }
-        let reads = stream::iter(reads).buffered(READS_AT_ONCE);
-        let bodies: io::Result<Vec<Vec<Option<Bytes>>>> = reads.try_collect().await;
-        let bodies = bodies.map_err(|_| FreezeError::Damaged)?;
-        let bodies: Option<Vec<Bytes>> = bodies.into_iter().flatten().collect();
+        let mut bodies = self.inline_copies(&page.found);
+        bodies.resize(wanted.len(), None);
+        let missing = wanted.iter().zip(&bodies).filter(|(_, it)| it.is_none());
+        let missing: Vec<BodyRef> = missing.map(|(body, _)| *body).collect();
+        let read = self.read(&missing).await;
+        let mut read = read.map_err(|_| FreezeError::Damaged)?.into_iter();
+        let bodies = bodies.into_iter().map(|copy| copy.or_else(|| read.next()?));
+        let bodies: Option<Vec<Bytes>> = bodies.collect();
         let mut bodies = bodies.ok_or(FreezeError::Replaced)?;
         self.apply_patches(&mut page.found, &mut bodies);
         // The caller pairs this with its wall clock when the answer arrives.
         page.now = self.replica.time.now();
         Ok((answer, bodies))
+    }
+
+    /// Those of a page's values. Keys that follow each other lie all over the log, so each would cost a read of its own.
+    fn inline_copies(&self, found: &Found) -> Vec<Option<Bytes>> {
+        let Found::Values { values, .. } = found else {
+            return Vec::new();
+        };
+        let stored = values.iter().filter(|value| value.body.is_some());
+        let copies = stored.map(|value| self.point.inline_value(&value.key));
+        copies.map(|it| it.map(Bytes::copy_from_slice)).collect()
     }
 
     /// A backup holds whole strings.
@@ -271,12 +278,43 @@ impl Frozen<'_> {
         }
     }
 
-    /// Reads one body alone, or several by reading their entry once.
-    async fn read(&self, bodies: &[BodyRef]) -> io::Result<Vec<Option<Bytes>>> {
-        let store = &self.replica.bodies;
-        if let [body] = bodies {
-            return Ok(vec![store.body(body).await?]);
+    /// Reads bodies, in order; none for one that is gone.
+    async fn read(&self, mut bodies: &[BodyRef]) -> io::Result<Vec<Option<Bytes>>> {
+        // The few large bodies of a page are still read side by side.
+        let row = bodies.len().div_ceil(READS_AT_ONCE).min(READS_IN_A_ROW);
+        let mut reads = Vec::new();
+        while let Some(run) = runs(bodies).next() {
+            let scattered = runs(bodies).take_while(|run| !is_most_of_entry(run));
+            let scattered = scattered.flatten().take(row).count();
+            let (read, rest) = if scattered == 0 {
+                (self.read_entry(run).boxed(), bodies.split_at(run.len()).1)
+            } else {
+                let (first, rest) = bodies.split_at(scattered);
+                (self.read_row(first).boxed(), rest)
+            };
+            reads.push(read);
+            bodies = rest;
         }
+        let reads = stream::iter(reads).buffered(READS_AT_ONCE);
+        reads.try_concat().await
+    }
+
+    /// Reads bodies one by one, on one thread.
+    async fn read_row(&self, bodies: &[BodyRef]) -> io::Result<Vec<Option<Bytes>>> {
+        let store = &self.replica.bodies;
+        let mut all = store.bodies(bodies).await;
+        for (body, bytes) in bodies.iter().zip(&mut all) {
+            if bytes.is_none() {
+                // This waits for a repair, and tells a damaged body from one that is gone.
+                *bytes = store.body(body).await?;
+            }
+        }
+        Ok(all)
+    }
+
+    /// Reads bodies by reading their entry once.
+    async fn read_entry(&self, bodies: &[BodyRef]) -> io::Result<Vec<Option<Bytes>>> {
+        let store = &self.replica.bodies;
         let (mut entry, mut all) = (LastEntry::default(), Vec::with_capacity(bodies.len()));
         for body in bodies {
             all.push(store.body_of_many(body, &mut entry).await?);
@@ -322,6 +360,11 @@ impl Frozen<'_> {
     fn logged_bytes(&self) -> u64 {
         self.replica.keeper.log.bytes_above(Some(self.index))
     }
+}
+
+/// The bodies that follow each other and lie in one entry.
+fn runs(bodies: &[BodyRef]) -> impl Iterator<Item = &[BodyRef]> {
+    bodies.chunk_by(|one, next| one.index == next.index)
 }
 
 /// True if these bodies of one entry are many, and most of those up to the last. The entry's size is known only once it is

@@ -416,6 +416,43 @@ async fn a_backup_reads_small_messages_by_the_entry() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_backup_takes_small_values_from_memory() -> anyhow::Result<()> {
+    // Far more than the log keeps in memory.
+    const VALUES: u64 = 20_000;
+    let options = ClusterOptions {
+        nodes: 1,
+        founders: 1,
+        ..ClusterOptions::new("backup-inline")
+            .with_shards(1)
+            .with_front_ends()
+            .with_env("LOCKSTEP_SCRUB_MIB_PER_SECOND", 1)
+    };
+    with_cluster(options, LIMIT, async |cluster| {
+        let redis = ::redis::Client::open(format!("redis://{}", cluster.addresses(0)?.redis))?;
+        let config = ::redis::AsyncConnectionConfig::new().set_response_timeout(Some(SOON));
+        let mut connection = redis
+            .get_multiplexed_async_connection_with_config(&config)
+            .await?;
+        // Keys that follow each other are in different entries.
+        for first in 0..20 {
+            let mut mset = ::redis::cmd("MSET");
+            for nth in (first..VALUES).step_by(20) {
+                mset.arg(format!("{nth:05}")).arg(content(nth, 1_000));
+            }
+            mset.exec_async(&mut connection).await?;
+        }
+        let (file, before) = (cluster.dir().join("backup"), io_counter(cluster, "syscr")?);
+        cluster
+            .lockstepctl(&["backup", "save", &file.to_string_lossy()])
+            .await?;
+        let reads = io_counter(cluster, "syscr")? - before;
+        ensure!(reads < VALUES / 2, "{reads} reads for {VALUES} values");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn values_that_came_in_large_entries_are_read_alone() -> anyhow::Result<()> {
     const VALUES: u64 = 20_000;
     const BYTES: usize = 1_000;

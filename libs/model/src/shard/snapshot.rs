@@ -79,6 +79,15 @@ impl Point {
         }
     }
 
+    /// The copy of a cached string's body that its row had at that moment, if it had one.
+    #[must_use]
+    pub fn inline_value(&self, key: &CacheKey) -> Option<&[u8]> {
+        match &self.0 {
+            Machine::Data(shard) => shard.cache().row(key.namespace(), key.name())?.inline,
+            Machine::Meta(_) => None,
+        }
+    }
+
     /// Answers what a backup asks, as [`Machine::query`] would have at that moment. Other queries need indexes that a
     /// point lacks.
     #[must_use]

@@ -45,7 +45,7 @@ use crate::{
 const READS_AT_ONCE: usize = 8;
 
 /// Bodies that one thread reads in a row. Handing a small one to a thread costs more than reading it.
-const READS_IN_A_ROW: usize = 32;
+pub const READS_IN_A_ROW: usize = 32;
 
 /// An entry that was read whole for less than this fraction of it is moved to where its bodies can be read alone.
 const MOVE_SHARE: usize = 8;
