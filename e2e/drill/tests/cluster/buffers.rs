@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use lockstep_client::NamespaceSettings;
@@ -10,7 +10,10 @@ use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, with_cluster},
     poll::until,
 };
-use lockstep_proto::cache::v1::{self as pb, cache_service_client::CacheServiceClient};
+use lockstep_proto::cache::v1::{
+    self as pb, cache_service_client::CacheServiceClient, execute_stream_response::Outcome,
+    operation_result::Result as Answer,
+};
 use prost::Message as _;
 use tonic::Code;
 
@@ -97,6 +100,48 @@ async fn an_answer_that_is_too_large_is_refused_before_it_is_encoded() -> anyhow
         let mut peak = status.split_whitespace().skip_while(|it| *it != "VmHWM:");
         let kib: u64 = peak.nth(1).context("no peak")?.parse()?;
         ensure!(kib < 512 << 10, "{kib} KiB");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_sends_large_values_in_parts_and_refuses_those_beyond_its_bound()
+-> anyhow::Result<()> {
+    const GETS: usize = 1_000;
+    with_cluster(one_node("large-parts"), LIMIT, async |cluster| {
+        store_value(cluster).await?;
+        let request = pb::ExecuteStreamRequest {
+            execute: Some(gets(GETS)),
+            allow_parts: true,
+            ..pb::ExecuteStreamRequest::default()
+        };
+        // It takes messages of 4 MiB at most.
+        let mut raw = CacheServiceClient::new(cluster.channel(0, LIMIT)?);
+        let answers = raw.execute_stream(stream::iter([request])).await?;
+        let (mut answers, mut indexes, mut served) = (answers.into_inner(), Vec::new(), 0);
+        while let Some(answer) = answers.message().await? {
+            let Some(Outcome::Executed(part)) = answer.outcome else {
+                bail!("{answer:?}");
+            };
+            indexes.extend(answer.indexes);
+            for one in part.results {
+                if let Some(Answer::Failure(failure)) = &one.result {
+                    ensure!(failure.reason == "OVERLOADED", "{failure:?}");
+                } else {
+                    ensure!(one.encoded_len() > VALUE_BYTES, "{one:?}");
+                    served += 1;
+                }
+            }
+        }
+        indexes.sort_unstable();
+        ensure!(indexes.into_iter().eq((0_u32..).take(GETS)));
+        let most = (64_usize << 20).div_ceil(VALUE_BYTES);
+        ensure!((1..=most).contains(&served), "{served}");
+
+        let client = connect(cluster).await?;
+        let found = client.cache("n").get_many(vec!["k"; 200]).await?;
+        ensure!(found.iter().flatten().count() == 200);
         Ok(())
     })
     .await

@@ -30,7 +30,7 @@ pub use self::serve::serve;
 use super::{
     coherence::{
         Cache,
-        agent::{Asked, CallError},
+        agent::{Asked, CallError, UnreadValue},
         counts::Counts,
         home::ShardHome,
         namespaces::Namespace,
@@ -56,7 +56,8 @@ const ANSWER_ROUNDS: u32 = 3;
 pub type ScanPage = (u64, Vec<(CacheKey, Kind)>);
 
 /// A read of one key on its way to another node.
-pub(super) type RemoteRead = BoxFuture<'static, Result<CallReply, CallError>>;
+pub(super) type RemoteRead =
+    BoxFuture<'static, Result<(CallReply, Option<Arc<UnreadValue>>), CallError>>;
 
 /// Reads keys of a `one_shard` namespace at one moment, if this node's replica may show them.
 pub(super) fn snapshot_local(
@@ -180,13 +181,13 @@ pub(super) fn key_remote(
             {
                 cache.agent.prefetch(asked);
             }
-            return Ok(CallReply::Value { value, version });
+            return Ok((CallReply::Value { value, version }, None));
         }
         let pending = cache.agent.begin(asked)?;
         if evicts {
             cache.agent.note_use(key.namespace(), key.name());
         }
-        Box::pin(pending.wait()).await
+        Box::pin(pending.wait_counted()).await
     };
     Some(read.boxed())
 }

@@ -1,7 +1,7 @@
 //! Carrying operations on keys out.
 //!
 //! Invariants: a request is checked as a whole before any part of it takes effect; operations on one key take effect in
-//! their order.
+//! their order; a large value is charged until its answer is encoded.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -18,8 +18,10 @@ use super::{
     writes::{self, Numbered},
 };
 use crate::{
-    auth::{Access, Verb},
+    auth::{Access, LARGE_ANSWER_BYTES, Verb, charged},
     error::fault::Fault,
+    net::transport::MAX_PEER_MESSAGE_BYTES,
+    process::memory::{BuffersFull, Memory},
     service::{
         cache::coherence::{agent::CallError, latency::Timer, namespaces::Namespace, now},
         context::NodeContext,
@@ -28,6 +30,9 @@ use crate::{
 
 /// Most operations of one request.
 pub const MAX_OPERATIONS: usize = 1_000;
+/// Bytes of large values beyond which a request's further gets are refused. No message has more, so an answer that has to
+/// be whole is refused as too large anyway.
+const MAX_READ_BYTES: usize = MAX_PEER_MESSAGE_BYTES;
 
 /// A request whose operations are done, or under way.
 pub(super) struct Execution {
@@ -163,7 +168,8 @@ async fn begin_in(
         let waiting = writes::carry_out(context, namespace, keys.zip(operations), sent);
         (Vec::new(), Some(waiting.boxed()))
     } else {
-        sort_out(begin_here(context, namespace, checked, sent).await)
+        let begun = begin_here(context, namespace, checked, sent).await;
+        sort_out(&context.memory, begun)
     };
     Ok(Execution {
         count,
@@ -187,18 +193,80 @@ fn skips_lines(context: &NodeContext, namespace: &Namespace, writes: usize) -> b
 }
 
 /// The operations that are done, and the others.
-fn sort_out(operations: Vec<Begun>) -> (Vec<Numbered>, Option<BoxStream<'static, Numbered>>) {
+fn sort_out(
+    memory: &Arc<Memory>,
+    operations: Vec<Begun>,
+) -> (Vec<Numbered>, Option<BoxStream<'static, Numbered>>) {
     let (mut done, waiting) = (
         Vec::with_capacity(operations.len()),
         FuturesUnordered::new(),
     );
+    let mut read = 0;
     for (index, begun) in (0..).zip(operations) {
         match begun {
-            Begun::Done(result) => done.push((index, result)),
+            Begun::Done(result) => done.push((index, charge(memory, &mut read, result))),
             Begun::Waiting(..) | Begun::Remote(_) => {
                 waiting.push(begun.result().map(move |result| (index, result)));
             }
         }
     }
-    (done, (!waiting.is_empty()).then(|| waiting.boxed()))
+    if waiting.is_empty() {
+        return (done, None);
+    }
+    let memory = Arc::clone(memory);
+    let waiting = waiting.map(move |(index, result)| (index, charge(&memory, &mut read, result)));
+    (done, Some(waiting.boxed()))
+}
+
+/// Charges a large value, and adds it to what its request has `read`. A get without room fails alone, and is repeated.
+///
+/// The value shares its line's memory, but it can outlive the line, and encoding copies it.
+fn charge(
+    memory: &Arc<Memory>,
+    read: &mut usize,
+    mut result: Result<Outcome, Fault>,
+) -> Result<Outcome, Fault> {
+    if let Ok(Outcome::Get(got)) = &mut result
+        && let Some(value) = got.value.take_if(|it| it.len() >= LARGE_ANSWER_BYTES)
+    {
+        if *read > MAX_READ_BYTES {
+            return Err(BuffersFull.into());
+        }
+        let mut charge = memory.buffers().passive_charge();
+        charge.grow_now(value.len())?;
+        *read += value.len();
+        got.value = Some(charged(value, charge));
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    /// The results of a request whose gets all hit this value.
+    fn hits(memory: &Arc<Memory>, value: &Bytes) -> Vec<Numbered> {
+        let got = Outcome::Get(pb::GetResponse {
+            value: Some(value.clone()),
+            version: None,
+        });
+        let all = (0..MAX_OPERATIONS).map(|_| Begun::Done(Ok(got.clone())));
+        sort_out(memory, all.collect()).0
+    }
+
+    #[test]
+    fn large_values_are_charged_while_they_are_held_and_small_ones_are_never_refused() {
+        let (memory, large) = (Memory::using(85), Bytes::from(vec![7; 1 << 20]));
+        let results = hits(&memory, &large);
+        let served = results.iter().filter(|(_, it)| it.is_ok()).count();
+        assert!((1..MAX_READ_BYTES / large.len()).contains(&served));
+        assert_eq!(memory.buffers().used(), served * large.len());
+
+        let small = hits(&memory, &large.slice(..LARGE_ANSWER_BYTES - 1));
+        assert!(small.iter().all(|(_, it)| it.is_ok()));
+        drop(results);
+        assert_eq!(memory.buffers().used(), 0);
+    }
 }

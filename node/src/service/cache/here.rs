@@ -64,18 +64,16 @@ pub(super) enum Begun {
 impl Begun {
     /// What becomes of it.
     pub(super) async fn result(self) -> Result<Outcome, Fault> {
-        match self {
-            Self::Done(result) => result,
-            Self::Waiting(pending, asked) => {
-                let (reply, counted) = pending.wait_counted().await?;
-                let mut outcome = convert::reply(asked, reply)?;
-                if let (Outcome::Get(got), Some(counted)) = (&mut outcome, counted) {
-                    got.value = got.value.take().map(|value| charged(value, counted));
-                }
-                Ok(outcome)
-            }
-            Self::Remote(read) => convert::reply(Asked::Get, read.await?),
+        let (asked, (reply, counted)) = match self {
+            Self::Done(result) => return result,
+            Self::Waiting(pending, asked) => (asked, pending.wait_counted().await?),
+            Self::Remote(read) => (Asked::Get, read.await?),
+        };
+        let mut outcome = convert::reply(asked, reply)?;
+        if let (Outcome::Get(got), Some(counted)) = (&mut outcome, counted) {
+            got.value = got.value.take().map(|value| charged(value, counted));
         }
+        Ok(outcome)
     }
 }
 

@@ -10,18 +10,21 @@
 
 use std::{
     future::ready,
+    iter, mem,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
+    vec,
 };
 
+use bytes::Bytes;
 use futures::{
     FutureExt as _, Stream, StreamExt as _,
-    stream::{self, BoxStream, SelectAll},
+    stream::{self, BoxStream, Flatten, SelectAll},
 };
-use lockstep_model::{Millis, cache::id::BootTime};
-use lockstep_proto::cache::v1::{self as pb, execute_stream_response::Outcome};
+use lockstep_model::{Millis, cache::id::BootTime, page::MAX_PAGE_BYTES};
+use lockstep_proto::cache::v1::{self as pb, execute_stream_response::Outcome, operation_result};
 use tokio::time::{Sleep, sleep};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::{Status, Streaming};
@@ -47,6 +50,10 @@ const MAX_EXECUTING: usize = 1_024;
 /// How long a stream outlasts the node's stop. Less than the node waits for its connections, so the client hears why it ends.
 const GRACE: Duration = Duration::from_millis(750);
 
+/// Answers to one request that are ready. They leave before any other request goes on, so a client that does not read
+/// holds the values of one request only.
+type Ready = stream::Iter<vec::IntoIter<pb::ExecuteStreamResponse>>;
+
 enum Phase {
     /// Until the node stops.
     Serving(Pin<Box<WaitForCancellationFutureOwned>>),
@@ -64,7 +71,7 @@ pub(super) struct Executing {
     opened: BootTime,
     /// None once the client has said all.
     requests: Option<Streaming<pb::ExecuteStreamRequest>>,
-    under_way: SelectAll<BoxStream<'static, pb::ExecuteStreamResponse>>,
+    under_way: Flatten<SelectAll<BoxStream<'static, Ready>>>,
     phase: Phase,
     /// Ends the stream, after all answers.
     unreadable: Option<Fault>,
@@ -83,7 +90,7 @@ impl Executing {
             observer,
             opened: now(),
             requests: Some(requests),
-            under_way: SelectAll::new(),
+            under_way: SelectAll::new().flatten(),
             phase: Phase::Serving(Box::pin(stop.cancelled_owned())),
             unreadable: None,
         }
@@ -91,13 +98,13 @@ impl Executing {
 
     /// Takes the requests that are there.
     fn read(&mut self, cx: &mut Context<'_>) {
-        while self.under_way.len() < MAX_EXECUTING
+        while self.under_way.get_ref().len() < MAX_EXECUTING
             && let Some(requests) = &mut self.requests
             && let Poll::Ready(next) = requests.poll_next_unpin(cx)
         {
             if let Some(Ok(request)) = next {
                 let answers = self.answers_to(request);
-                self.under_way.push(answers);
+                self.under_way.get_mut().push(answers);
             } else {
                 let status = next.and_then(Result::err);
                 self.unreadable = status.and_then(|status| Fault::undecodable(status.message()));
@@ -106,10 +113,7 @@ impl Executing {
         }
     }
 
-    fn answers_to(
-        &self,
-        request: pb::ExecuteStreamRequest,
-    ) -> BoxStream<'static, pb::ExecuteStreamResponse> {
+    fn answers_to(&self, request: pb::ExecuteStreamRequest) -> BoxStream<'static, Ready> {
         let (request_id, allow_parts) = (request.request_id, request.allow_parts);
         let sent = sent_at(self.opened, request.sent_ms);
         let execute = request.execute.unwrap_or_default();
@@ -125,7 +129,7 @@ impl Executing {
             Ok((held, execution)) => answers(request_id, execution, allow_parts, held),
             Err(fault) => {
                 let refusal = answer(request_id, Outcome::Failure(failure(fault)), Vec::new());
-                stream::once(ready(refusal)).boxed()
+                stream::once(ready(stream::iter(vec![refusal]))).boxed()
             }
         });
         answers.flatten_stream().boxed()
@@ -144,9 +148,9 @@ impl Executing {
             Poll::Ready(None) | Poll::Pending => {}
         }
         // Requests that have ended just now may have made room for more.
-        let before = (self.under_way.len(), self.requests.is_some());
+        let before = (self.under_way.get_ref().len(), self.requests.is_some());
         self.read(cx);
-        if before != (self.under_way.len(), self.requests.is_some()) {
+        if before != (self.under_way.get_ref().len(), self.requests.is_some()) {
             cx.waker().wake_by_ref();
         }
         Poll::Pending
@@ -214,7 +218,7 @@ fn answers(
     execution: Execution,
     allow_parts: bool,
     held: impl Send + 'static,
-) -> BoxStream<'static, pb::ExecuteStreamResponse> {
+) -> BoxStream<'static, Ready> {
     let Execution {
         count,
         done,
@@ -235,15 +239,40 @@ fn answers(
         let executed = Outcome::Executed(pb::ExecuteResponse { results, routing });
         answer(request_id, executed, indexes)
     };
+    let to_answers = move |results: Vec<Numbered>| {
+        stream::iter(match allow_parts {
+            true => parts(results).map(&to_answer).collect(),
+            false => vec![to_answer(results)],
+        })
+    };
     let Some(waiting) = waiting else {
-        return stream::once(ready(to_answer(done))).boxed();
+        return stream::once(ready(to_answers(done))).boxed();
     };
     let all = stream::iter(done).chain(waiting);
     if allow_parts {
-        all.ready_chunks(count).map(to_answer).boxed()
+        all.ready_chunks(count).map(to_answers).boxed()
     } else {
-        all.collect::<Vec<_>>().map(to_answer).into_stream().boxed()
+        all.collect::<Vec<_>>()
+            .map(to_answers)
+            .into_stream()
+            .boxed()
     }
+}
+
+/// Cuts results into parts that end with the value that takes them over [`MAX_PAGE_BYTES`]. A message that is too large for
+/// the node or the client would end the stream, and leave all its other operations in doubt.
+fn parts(mut rest: Vec<Numbered>) -> impl Iterator<Item = Vec<Numbered>> {
+    iter::from_fn(move || {
+        let mut bytes = 0;
+        let last = rest.iter().position(|(_, result)| {
+            if let Ok(operation_result::Result::Get(got)) = result {
+                bytes += got.value.as_ref().map_or(0, Bytes::len);
+            }
+            bytes > MAX_PAGE_BYTES
+        });
+        let later = last.map(|last| rest.split_off(last + 1));
+        Some(mem::replace(&mut rest, later.unwrap_or_default())).filter(|part| !part.is_empty())
+    })
 }
 
 const fn answer(request_id: u64, outcome: Outcome, indexes: Vec<u32>) -> pb::ExecuteStreamResponse {
