@@ -50,6 +50,7 @@ mod key_order;
 mod key_window;
 pub mod labels;
 mod lease;
+mod limits;
 mod message;
 mod message_set;
 mod offer;
@@ -93,13 +94,13 @@ pub use follow_up::{MAX_FOLLOW_UPS, PendingFollowUp};
 pub use key_window::{KeyDemand, KeyWindow};
 pub use labels::Labels;
 pub use lease::{CONSUMER_LIFE, MAX_CONSUMERS};
+pub use limits::{LimitedQueues, MAX_LIMITED_LEASES, MAX_LIMITED_QUEUES};
 pub use partition::{Counts, Totals};
 pub use query::{QueueAnswer, QueueQuery};
 pub use reply::{Offered, Published, QueueRefusal, QueueReply};
 pub use retry::RetryPolicy;
 pub use scheduled::MAX_SCHEDULE_WINDOWS;
 pub use suspect::{FIRST_ISOLATION, Oldest};
-pub use usage::{MAX_LIMITED_LEASES, MAX_LIMITED_QUEUES, RowLimits};
 pub use window::{MAX_IDS, MAX_PRODUCERS, MAX_WINDOW, PRODUCER_LIFE, PRODUCER_SILENCE, ScheduleId};
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -114,6 +115,7 @@ use id::{ConsumerEpoch, MessageId, MoveNumber, PartitionId, QueueId};
 use index::Index;
 use key_hashes::KeyHashes;
 use lease::{Consumer, Lease};
+use limits::LeaseLimits;
 use order::Order;
 use partition::Partition;
 use row::MessageAt;
@@ -121,7 +123,7 @@ use rows::Rows;
 use window::{Numberer, RememberedId, Window};
 
 /// Most messages of a shard that are more than a place in the order, until its leader logs
-/// [`RowLimits`]. Few in tests of this crate, which reach them.
+/// [`LimitedQueues`]. Few in tests of this crate, which reach them.
 pub const MAX_ROWS: usize = if cfg!(test) { 8 } else { 1_000_000 };
 
 /// The log entry in hand. Its bodies are counted from 0: those of each command that has
@@ -145,8 +147,9 @@ pub struct Queues {
     /// The keys of plain messages, unless they are in a tail.
     hashes: KeyHashes,
     key_window: KeyWindow,
-    /// None until the leader first logs them.
-    row_limits: Option<RowLimits>,
+    /// The queues that stored entries give no rows. None until the leader first logs limits of either kind.
+    row_limits: Option<LimitedQueues>,
+    lease_limits: LeaseLimits,
     leases: CowMap<MessageAt, Lease>,
     consumers: CowMap<(PartitionId, ConsumerEpoch), Consumer>,
     windows: CowMap<(PartitionId, Numberer), Window>,
@@ -246,6 +249,7 @@ impl Queues {
             QueueCommand::DropEach { partition, sequences } => self.drop_each(partition, &sequences),
             QueueCommand::Settle { partition, consumer, verdicts } => self.settle(partition, consumer, &verdicts),
             QueueCommand::LimitRows(limits) => Ok(self.limit_rows(limits)),
+            QueueCommand::LimitLeases(limits) => Ok(self.limit_leases(limits)),
             QueueCommand::IndexKeys { partition, keys } => self.index_keys(partition, &keys),
             QueueCommand::SetKeyWindow(size) => Ok(self.set_key_window(size)),
             QueueCommand::ExpireDue => Ok(self.expire_due()),

@@ -351,6 +351,7 @@ impl Shard {
         queues.encode_lease_starts(out);
         queues.encode_delayed_ids(out);
         queues.encode_follow_ups(out);
+        queues.encode_lease_limits(out);
         sections::encode(ROLLBACK_SECTION, awaits_old_sessions, out);
         sections::encode(PARTIAL_RESTORES_SECTION, partial, out);
     }
@@ -387,6 +388,7 @@ impl Shard {
         queues.decode_lease_starts(input)?;
         queues.decode_delayed_ids(input)?;
         queues.decode_follow_ups(input)?;
+        queues.decode_lease_limits(input)?;
         let awaits_old_sessions = sections::decode(ROLLBACK_SECTION, input)?;
         let partial = sections::decode(PARTIAL_RESTORES_SECTION, input)?;
         Ok(Self {

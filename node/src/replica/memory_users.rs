@@ -11,7 +11,7 @@ use std::{
 use lockstep_model::{
     Machine, QueueCommand, ShardId,
     name::Name,
-    queue::{MAX_LIMITED_QUEUES, RowLimits, id::QueueId},
+    queue::{LimitedQueues, MAX_LIMITED_QUEUES, id::QueueId},
     shard::Shard,
 };
 use openraft::async_runtime::WatchReceiver as _;
@@ -157,12 +157,12 @@ impl Replica {
         }
     }
 
-    /// Logs which queues get no new rows, if that has changed.
-    pub async fn limit_rows(&self) {
+    /// Logs which queues have taken their share, if that has changed.
+    pub async fn limit_leases(&self) {
         let headroom = self.room().memory;
-        let mut limits = RowLimits {
+        let mut limits = LimitedQueues {
             all: headroom.is_used_up(),
-            ..RowLimits::default()
+            ..LimitedQueues::default()
         };
         let mut queues: Vec<_> = self.memory.users().queues_without_reserve().collect();
         if headroom.is_short() {
@@ -172,14 +172,14 @@ impl Replica {
             limits.queues = queues.into_iter().take(MAX_LIMITED_QUEUES).collect();
         }
         let is_needed = match &*self.machine.read() {
-            Machine::Data(shard) => shard.queues().needs_row_limits(&limits),
+            Machine::Data(shard) => shard.queues().needs_lease_limits(&limits),
             Machine::Meta(_) => false,
         };
         if is_needed {
             // If it fails, it is still needed at the next look.
             let _ = self
                 .proposer
-                .propose(QueueCommand::LimitRows(limits).into())
+                .propose(QueueCommand::LimitLeases(limits).into())
                 .await;
         }
     }

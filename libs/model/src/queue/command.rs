@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 pub use self::verdict::{DeliveryError, FollowUp, MessageVerdict, Settlement, Verdict};
 use super::{
-    KeyWindow, RowLimits,
+    KeyWindow, LimitedQueues,
     attempt::ReceiveAttempt,
     definition::Definition,
     id::{
@@ -306,8 +306,12 @@ pub enum QueueCommand {
         /// Only those of messages with a lower sequence.
         below: Sequence,
     },
-    /// Replaces the shard's limits. The first one also ends the bounds that its queues have shared.
-    LimitRows(RowLimits),
+    /// Only in stored entries. As [`Self::LimitLeases`], but a plain message whose delivery fails gets no row, and is
+    /// delivered again at once. The time of a first receive ends with its lease.
+    LimitRows(LimitedQueues),
+    /// Replaces the shard's limits: see [`super::MAX_LIMITED_LEASES`]. The first one also ends the bounds that its queues
+    /// have shared.
+    LimitLeases(LimitedQueues),
     /// Takes the first messages out of a partition's tail, so that they can be delivered. Each one is ignored unless it is
     /// the first by then, so the command may be repeated or stale.
     IndexKeys {
@@ -364,6 +368,7 @@ properties!(QueueCommand, {
     ExtendForAttempt { numbers, .. }  => false, true,      None, numbers.len() * EACH;
     ForgetIds { .. }                  => false, true,      None, 0;
     LimitRows(limits)                 => false, true,      None, limits.queues.len() * 8;
+    LimitLeases(limits)               => false, true,      None, limits.queues.len() * 8;
     IndexKeys { keys, .. }            => false, true,      None, keys.len() * EACH;
     SetKeyWindow(_)                   => false, true,      None, 0;
 });

@@ -147,7 +147,7 @@ impl Definition {
         timeout.map_or(self.visibility, |timeout| timeout.min(self.visibility))
     }
 
-    pub(super) fn has_retry_policy(&self) -> bool {
+    fn has_retry_policy(&self) -> bool {
         self.retry != RetryPolicy::default()
     }
 

@@ -149,6 +149,7 @@ impl Queues {
     /// A message is gone, or begins anew.
     pub(super) fn forget_failures(&mut self, at: MessageAt) {
         // Every acknowledgement comes here.
+        self.lease_limits.forget_failure(at);
         if self.first_received.len() > 0 {
             self.first_received.remove(&at);
         }

@@ -180,7 +180,7 @@ impl Queues {
         if self.failures.oldest.len() > 0 {
             self.failures.oldest.remove(&at);
         }
-        if self.is_limited(at.0.queue) {
+        if self.gets_no_rows(at.0.queue) {
             self.first_received.remove(&at);
         }
         self.index.deliveries.remove(&(at.0, consumer, number));
@@ -250,6 +250,10 @@ impl Queues {
     /// A message that stands somewhere else now. Gives the order, if it is moving.
     pub(super) fn stand(&mut self, lifted: Lifted, standing: Standing) {
         let Lifted { at, mut row } = lifted;
+        // Any number of rows can be set aside, and admission has not counted this time. Ready ones are leased again soon.
+        if !matches!(standing, Standing::Ready) && self.lease_limits.apply_to(at.0.queue) {
+            self.first_received.remove(&at);
+        }
         row.standing = standing;
         if let Some(order) = row.order(at) {
             self.effects.push(super::QueueEffect::Move(order));

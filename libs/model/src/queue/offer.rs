@@ -163,12 +163,13 @@ impl Queues {
         }
     }
 
-    /// The next message of the same key, unless it has to be delivered alone.
+    /// The next message of the same key, unless it has to be delivered alone, or may not be leased.
     fn pick_after(&self, id: PartitionId, pick: Pick) -> Option<Pick> {
         let key = pick.key.as_ref()?.hash();
         let sequence = self.index.keys.next((id, pick.sequence), key)?;
-        let is_isolated = self.is_isolated((id, sequence), self.entry.at);
-        (!is_isolated).then_some(Pick { sequence, ..pick })
+        let at = (id, sequence);
+        let is_admitted = self.lease_limits.admit_plain(id) || self.rows.contains_key(&at);
+        (is_admitted && !self.is_isolated(at, self.entry.at)).then_some(Pick { sequence, ..pick })
     }
 
     /// True if a receive has nothing to wait for: no message can be delivered, is about to be ready, or is on its way to
@@ -210,6 +211,7 @@ impl Queues {
         let partition = self.partitions.get(&id)?;
         let keys = &self.index.keys;
         let plain = keys.unkeyed(id).unwrap_or(&partition.ready).first();
+        let plain = plain.filter(|_| self.lease_limits.admit_plain(id));
         let plain = plain.map(|sequence| (Rank::LAST, Sequence(sequence)));
         let row = self.index.first_unkeyed(id);
         let unkeyed = [plain, row].into_iter().flatten().min();
@@ -242,6 +244,7 @@ impl Queues {
         let plain = round.left.first();
         let plain = plain.or_else(|| keys.open_plain(id)?.first());
         if let Some(sequence) = plain.map(Sequence)
+            && self.lease_limits.admit_plain(id)
             && of_rows.is_none_or(|rank| rank == Rank::LAST && !round.yields)
         {
             return Some(Pick {

@@ -1,8 +1,7 @@
 //! What consumers say of their deliveries.
 //!
 //! Invariants: only a lease that is there is settled, by the consumer that has it; attempts are counted
-//! when a try fails, not when one begins. A plain message whose attempts there is no room to count is tried
-//! again at once, whatever its consumer said: it is neither lost, nor in the way of others.
+//! when a try fails, not when one begins.
 
 use super::{
     Definition, QueueRefusal, QueueReply, Queues,
@@ -61,7 +60,7 @@ impl Queues {
             Settlement::Nack { delay } => self.fail(definition, at, delay, 1),
             Settlement::Backoff => self.retry(definition, at, Millis(0), true, 1),
             Settlement::Reject => {
-                if let Some(lifted) = self.lift_failed(at, 1, definition.has_retry_policy()) {
+                if let Some(lifted) = self.lift_failed(at, 1) {
                     self.die(definition, lifted, DeathReason::Rejected);
                 }
             }
@@ -90,8 +89,7 @@ impl Queues {
         backs_off: bool,
         tries: u32,
     ) {
-        let has_policy = backs_off || definition.has_retry_policy();
-        let Some(lifted) = self.lift_failed(at, tries, has_policy) else {
+        let Some(lifted) = self.lift_failed(at, tries) else {
             return;
         };
         let is_deferred = delay.0 == 0 && self.first_received(at).is_some();
@@ -115,17 +113,16 @@ impl Queues {
         }
     }
 
-    /// Takes a message out whose try has failed; none if it is ready again, for want of a row. Stored entries that go
-    /// by no retry policy have given fewer rows.
-    fn lift_failed(&mut self, at: MessageAt, tries: u32, has_policy: bool) -> Option<Lifted> {
+    /// Takes a message out whose try has failed; none if it is ready again, because stored limits deny it a row.
+    fn lift_failed(&mut self, at: MessageAt, tries: u32) -> Option<Lifted> {
         self.partition(at.0).totals.failed += 1;
         self.failures.suspects.remove(&at);
-        let gets_row = self.rows.contains_key(&at)
-            || self.admits_failure(at.0.queue, self.rows.len())
-            || ((has_policy || self.holds_up_others(at)) && self.has_spare_row(at.0));
-        if !gets_row {
-            self.give_back(at);
-            return None;
+        if !self.rows.contains_key(&at) {
+            if !self.admits_failure(at.0.queue, self.rows.len()) {
+                self.give_back(at);
+                return None;
+            }
+            self.lease_limits.note_failure(at);
         }
         let mut lifted = self.lift(at)?;
         lifted.row.attempts = lifted.row.attempts.saturating_add(tries);

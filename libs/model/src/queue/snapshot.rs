@@ -104,6 +104,7 @@ impl Queues {
             hashes: self.hashes.freeze(),
             key_window: self.key_window,
             row_limits: self.row_limits.clone(),
+            lease_limits: self.lease_limits.clone(),
             leases: self.leases.freeze(),
             consumers: self.consumers.freeze(),
             windows: self.windows.freeze(),

@@ -30,7 +30,7 @@ pub const PRODUCER_SILENCE: Millis = Millis(120_000);
 const OUTBOX_LIFE: Millis = Millis(7 * 86_400_000);
 /// Most producers and sources that a partition remembers.
 pub const MAX_PRODUCERS: u64 = 4_096;
-/// Most message ids that a shard remembers, until its leader logs [`RowLimits`](super::RowLimits).
+/// Most message ids that a shard remembers, until its leader logs [`LimitedQueues`](super::LimitedQueues).
 pub const MAX_IDS: usize = 1 << 20;
 
 number! {

@@ -60,7 +60,8 @@ impl Queues {
             | QueueCommand::CancelDelayed { .. }
             | QueueCommand::MarkOldest { .. }
             | QueueCommand::SetKeyWindow(_)
-            | QueueCommand::LimitRows(_) => 0,
+            | QueueCommand::LimitRows(_)
+            | QueueCommand::LimitLeases(_) => 0,
         }
     }
 

@@ -17,6 +17,7 @@ use crate::rules::{HERE, definition, plain};
 mod follow_ups;
 mod for_sqs;
 mod key_window;
+mod limits;
 mod plain_keys;
 mod retry_policy;
 mod schedules;
@@ -69,6 +70,7 @@ impl World {
         self.queues.encode_lease_starts(&mut bytes);
         self.queues.encode_delayed_ids(&mut bytes);
         self.queues.encode_follow_ups(&mut bytes);
+        self.queues.encode_lease_limits(&mut bytes);
         let input = &mut Reader::new(&bytes);
         assert_eq!(QueueCommand::decode_from(input).unwrap(), command);
         self.queues = Queues::decode_from(input).unwrap();
@@ -82,6 +84,7 @@ impl World {
         self.queues.decode_lease_starts(input).unwrap();
         self.queues.decode_delayed_ids(input).unwrap();
         self.queues.decode_follow_ups(input).unwrap();
+        self.queues.decode_lease_limits(input).unwrap();
         assert_eq!(input.remaining(), 0);
         self.index += 1;
         self.queues.begin(Entry {

@@ -495,6 +495,7 @@ impl Naive {
             | QueueCommand::ForgetIds { .. }
             | QueueCommand::ExtendForAttempt { .. }
             | QueueCommand::LimitRows(_)
+            | QueueCommand::LimitLeases(_)
             | QueueCommand::SettleBySequence { .. }
             | QueueCommand::DropEach { .. } => panic!("histories lack these commands"),
             QueueCommand::SetKeyWindow(size) => {

@@ -47,6 +47,7 @@ const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V6, 5, 104..=109),
     (ClusterVersion::V6, 8, 8..=8),
     (ClusterVersion::V6, 6, 106..=106),
+    (ClusterVersion::V6, 5, 110..=110),
 ];
 
 fn version_of(service: u8, tag: u8) -> Option<ClusterVersion> {

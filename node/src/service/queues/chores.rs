@@ -69,7 +69,7 @@ async fn look_after(replica: &Replica, router: &Router) {
             retried = Instant::now();
             replica.consumers.retry();
         }
-        replica.limit_rows().await;
+        replica.limit_leases().await;
         // If it fails, they are still over at the next look.
         let _ = replica.end_timers().await;
         if since.elapsed() >= router.health.allow(GRACE, 4) {

@@ -73,6 +73,7 @@ tagged!(QueueCommand, "queue command", {
         confirmed_below,
         messages: count_within("number of messages", 1..=MAX_MESSAGES),
     },
+    110 => LimitLeases(limits),
     150 => Scheduled(command: decode_publish, schedule, time),
 });
 

@@ -53,6 +53,7 @@ impl QueueCommand {
             | Self::OfferWithSqs { .. }
             | Self::ForgetIds { .. }
             | Self::LimitRows(_)
+            | Self::LimitLeases(_)
             | Self::IndexKeys { .. }
             | Self::SetKeyWindow(_)
             | Self::MarkOldest { .. }

@@ -1,6 +1,6 @@
 use super::{
     super::{
-        Entry, MAX_ROWS, QueueCommand, QueueEffect, RowLimits,
+        Entry, LimitedQueues, MAX_ROWS, QueueCommand, QueueEffect,
         command::{NewMessage, Offer},
         id::{
             ConsumerId, DeliveryNumber, MessageId, MessagePriority, OfferNumber, PartitionNumber,
@@ -132,9 +132,9 @@ fn failed_tries_make_no_more_rows_than_there_may_be() {
 }
 
 #[test]
-fn logged_limits_replace_the_shared_bound_and_stop_only_the_queues_that_they_name() {
+fn stored_limits_replace_the_shared_bound_and_stop_only_the_queues_that_they_name() {
     let all = MAX_ROWS as u64 + 3;
-    let limits = |all, queue| RowLimits {
+    let limits = |all, queue| LimitedQueues {
         all,
         queues: [QueueId(queue)].into(),
     };
@@ -144,8 +144,8 @@ fn logged_limits_replace_the_shared_bound_and_stop_only_the_queues_that_they_nam
         (limits(true, 2), 0),
     ] {
         let mut world = with_leases(MAX_ROWS + 3);
-        assert!(!world.queues.needs_row_limits(&RowLimits::default()));
-        assert!(world.queues.needs_row_limits(&limits));
+        assert!(!world.queues.needs_lease_limits(&LimitedQueues::default()));
+        assert!(world.queues.needs_lease_limits(&limits));
         world.apply(QueueCommand::LimitRows(limits.clone()));
         let delay = Millis(1_000);
         world.settle(1, all, Settlement::Nack { delay });
@@ -157,7 +157,7 @@ fn logged_limits_replace_the_shared_bound_and_stop_only_the_queues_that_they_nam
         restored
             .decode_row_limits(&mut Reader::new(&bytes))
             .unwrap();
-        assert!(!restored.needs_row_limits(&limits));
+        assert_eq!(restored.row_limits, Some(limits));
     }
 }
 

@@ -1,9 +1,13 @@
 //! What queues do without admission needs no more memory, and is done in steps.
 
+use std::collections::BTreeSet;
+
 use super::*;
 use crate::{
+    codec::{Decode, Encode, Reader},
     queue::{
-        Definition, Entry, Head, Overflow, QueueCommand,
+        Definition, Entry, Head, LimitedQueues, MAX_LIMITED_LEASES, Overflow, QueueCommand,
+        QueueReply,
         command::{
             MAX_EXPIRED, MAX_MESSAGES, NewMessage, Offer, Settlement, SqsConsumers, SqsMode,
             Verdict,
@@ -95,7 +99,7 @@ impl World {
 
     fn limit(&mut self, all: bool) {
         let queues = BTreeSet::new();
-        self.apply(QueueCommand::LimitRows(RowLimits { all, queues }));
+        self.apply(QueueCommand::LimitLeases(LimitedQueues { all, queues }));
     }
 
     /// Leases all that it can, to a client of SQS.
@@ -182,18 +186,28 @@ fn a_limited_queue_is_drained_with_few_leases() {
 }
 
 #[test]
-fn a_limited_queue_counts_the_failures_of_its_rows_but_keeps_no_time_of_a_receive() {
-    for (is_limited, time) in [(false, Some(Timestamp(7))), (true, None)] {
+fn a_limited_queue_keeps_no_time_of_a_receive_for_what_it_sets_aside() {
+    let limits = |all| LimitedQueues {
+        all,
+        ..LimitedQueues::default()
+    };
+    for (command, delay, is_kept) in [
+        (QueueCommand::LimitLeases(limits(false)), 9, true),
+        (QueueCommand::LimitLeases(limits(true)), 0, true),
+        (QueueCommand::LimitLeases(limits(true)), 9, false),
+        (QueueCommand::LimitRows(limits(true)), 0, false),
+    ] {
         let (mut world, at) = (World::new(), (HERE, Sequence(1)));
         world.apply(publish(1, |_| NewMessage {
             priority: MessagePriority::new(1).unwrap(),
             ..plain()
         }));
-        world.limit(is_limited);
+        world.apply(command);
         world.receive();
-        world.settle_all(Settlement::Nack { delay: Millis(0) });
+        let delay = Millis(delay);
+        world.settle_all(Settlement::Nack { delay });
         assert_eq!(world.queues.rows.get(&at).unwrap().attempts, 1);
-        assert_eq!(world.queues.first_received(at), time);
+        assert_eq!(world.queues.first_received(at).is_some(), is_kept);
     }
 }
 

@@ -1,9 +1,9 @@
 //! Messages whose keys are hashed, and which are therefore plain. Every step goes through a snapshot.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use lockstep_model::queue::{
-    KeyWindow, RowLimits,
+    KeyWindow,
     command::{MAX_MESSAGES, SqsMode},
     id::{MAX_KEY_BYTES, OrderingKey},
 };
@@ -36,11 +36,6 @@ pub(super) fn empty_memory() -> u64 {
 impl World {
     pub(super) fn memory(&self) -> u64 {
         self.queues.memory_by_queue().map(|(_, bytes)| bytes).sum()
-    }
-
-    fn limit(&mut self, all: bool) {
-        let queues = BTreeSet::new();
-        self.apply(QueueCommand::LimitRows(RowLimits { all, queues }));
     }
 
     /// The sequences of so many messages, each of which is settled before the next is taken.
@@ -101,15 +96,6 @@ fn a_hashed_key_waits_behind_the_same_key_of_an_earlier_release() {
     let mut world = World::new(definition(), vec![stored.clone(), stored]);
     world.publish(of_keys("a"));
     assert_eq!(world.take_each(9, Settlement::Ack), [1, 2, 3]);
-}
-
-#[test]
-fn failures_in_a_limited_queue_take_no_memory_and_hold_up_no_other_key() {
-    let mut world = World::new(definition(), of_keys("abc"));
-    world.limit(true);
-    let (before, delay) = (world.memory(), Millis(500));
-    let taken = world.take_each(6, Settlement::Nack { delay });
-    assert_eq!((taken, world.memory()), (vec![1, 2, 3, 1, 2, 3], before));
 }
 
 #[test]
@@ -256,7 +242,7 @@ impl Clients {
                 let over = lapsed(&self.world.wait(Millis(span)));
                 self.held.retain(|it| !over.contains(&it.number.0));
             }
-            Step::Limit(all) => self.world.limit(all),
+            Step::Limit(all) => drop(self.world.limit(all)),
             Step::Resize(size) => drop(self.world.apply(QueueCommand::SetKeyWindow(size))),
             Step::IndexKeys => {
                 let keys = &self.unacknowledged;

@@ -3,7 +3,7 @@
 use lockstep_model::{
     Timestamp,
     queue::{
-        ATTEMPT_TIMED_OUT, RetryPolicy, RowLimits,
+        ATTEMPT_TIMED_OUT, RetryPolicy,
         command::{MessageVerdict, SqsConsumers, SqsMode},
         id::{MessageId, OrderingKey},
     },
@@ -143,10 +143,7 @@ fn a_queue_that_may_not_grow_still_backs_off() {
         (with_policy(), Settlement::Reject),
     ] {
         let mut world = World::new(definition, vec![plain()]);
-        world.apply(QueueCommand::LimitRows(RowLimits {
-            all: true,
-            ..RowLimits::default()
-        }));
+        world.limit(true);
         let delivery = world.offer(Head::Plain, 1).remove(0);
         world.settle(&delivery, settlement, "no");
         assert_eq!(world.inspect(false), [(1, 1, "no".to_owned())]);
