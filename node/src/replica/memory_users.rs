@@ -105,6 +105,10 @@ impl StateMeter {
         }
         sizes.memory = memory_by_user(shard).collect();
         sizes.disk = disk_by_user(shard).collect();
+        let keys = shard.queues().key_memory_by_queue();
+        sizes.keys = keys
+            .map(|(id, bytes)| (MemoryUser::Queue(id), bytes))
+            .collect();
     }
 }
 

@@ -76,6 +76,13 @@ impl Queues {
             .chain(places)
             .chain(rows.map(|(queue, bytes)| (*queue, *bytes)))
     }
+
+    /// The part of that which the indexed keys of plain messages take.
+    pub fn key_memory_by_queue(&self) -> impl Iterator<Item = (QueueId, u64)> + '_ {
+        let bytes = |id| self.index.keys.indexed_count(id) * PLAIN_KEY_BYTES;
+        let partitions = self.partitions.iter();
+        partitions.map(move |(id, _)| (id.queue, bytes(*id)))
+    }
 }
 
 #[cfg(test)]

@@ -79,6 +79,8 @@ pub struct ShardSizes {
     pub memory: Vec<(MemoryUser, u64)>,
     /// Bytes of keys, values and bodies by user.
     pub disk: Vec<(MemoryUser, u64)>,
+    /// Bytes of memory that the keys of each queue's plain messages take.
+    pub keys: Vec<(MemoryUser, u64)>,
     /// The tenants' parts of [`MemoryUser::Locks`].
     pub tenant_locks: TenantBytes,
 }
@@ -154,6 +156,7 @@ pub struct Users {
     pub(super) names: BTreeMap<MemoryUser, Name>,
     memory: Sizes,
     disk: Sizes,
+    keys: Sizes,
     /// Bytes of the locks that are judged by their tenant.
     separate_locks: u64,
     /// While memory is short: the least that each user has taken since that began.
@@ -170,6 +173,7 @@ impl Users {
         for shard in shards {
             users.memory.add(&shard.memory);
             users.disk.add(&shard.disk);
+            users.keys.add(&shard.keys);
             for (name, size) in &shard.tenant_locks {
                 let sum = users.memory.tenants.entry(name.clone()).or_default();
                 sum.total += size;
@@ -180,6 +184,7 @@ impl Users {
         users.names = named.collect();
         users.memory.add_up_tenants(&users.names);
         users.disk.add_up_tenants(&users.names);
+        users.keys.add_up_tenants(&users.names);
         let locks = users.memory.tenants.values().map(|size| size.locks);
         users.separate_locks = locks.filter(|locks| users.is_separate(*locks)).sum();
         users.largest = users.name_largest();
@@ -254,6 +259,12 @@ impl Users {
                 self.disk.judged(user, self.tenant_of(user, tenant))
             }
         }
+    }
+
+    /// The size by which a queue may index more keys or not: that of its keys alone.
+    #[must_use]
+    pub fn judged_keys(&self, user: MemoryUser) -> u64 {
+        self.keys.judged(user, self.tenant_of(user, None))
     }
 
     fn is_separate(&self, locks: u64) -> bool {

@@ -51,14 +51,15 @@ pub(super) fn is_reading(replica: &Replica, partition: PartitionId) -> bool {
     demand.is_some_and(|demand| is_admitted(replica, partition.queue, demand))
 }
 
-/// A look-ahead ends shortly before the soft limit, so that it does not get the queue's producers refused.
+/// A look-ahead is judged by the keys alone, so that a queue whose rows fill the node still gets past a blocked key. Many
+/// keys end it shortly before the soft limit, so that they do not get the queue's producers refused.
 fn is_admitted(replica: &Replica, queue: QueueId, demand: KeyDemand) -> bool {
     if demand == KeyDemand::Refill {
         return true;
     }
     let (room, memory) = (replica.room(), replica.node_memory());
     let user = MemoryUser::Queue(queue);
-    let size = || memory.users().judged_memory(user, None);
+    let size = || memory.users().judged_keys(user);
     room.memory.looking_ahead().admits(size, 0)
         && !room.disk.is_used_up()
         && memory.quota_of(user, None).is_none_or(|it| !it.stops(user))

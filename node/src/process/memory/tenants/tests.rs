@@ -83,6 +83,19 @@ fn one_large_queue_does_not_stop_the_small_ones_of_its_tenant() {
 }
 
 #[test]
+fn a_look_ahead_is_judged_by_the_keys_of_its_queue_or_tenant() {
+    let sizes = ShardSizes {
+        memory: [1, 2, 3, 200].map(|id| (queue(id), 900 * MIB)).into(),
+        keys: vec![(queue(1), 500), (queue(2), 30), (queue(3), 20)],
+        ..ShardSizes::default()
+    };
+    let memory = nearly_full();
+    memory.tally(&BTreeMap::from([(ShardId(1), sizes)]), false, name_of);
+    let judged = [1, 3, 200].map(|id| memory.users().judged_keys(queue(id)));
+    assert_eq!(judged, [500, 50, 0]);
+}
+
+#[test]
 fn the_disk_has_its_own_sizes_and_locks_take_none_of_it() {
     let sizes = ShardSizes {
         memory: [1, 2, 3, 200].map(|id| (queue(id), 1)).into(),
