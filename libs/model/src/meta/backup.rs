@@ -171,6 +171,7 @@ impl Found {
             Self::Summary(_)
             | Self::Collections { .. }
             | Self::LockRecords(_)
+            | Self::Memory { .. }
             | Self::PartialRestores(_)
             | Self::Provenance(_) => bodies_of(&[], &[]),
         }
@@ -359,6 +360,8 @@ pub enum BackupQuery {
     PartialRestores,
     /// To the meta shard: from what a partial restore has made a queue or a namespace.
     Provenance(Resource),
+    /// To a data shard: what takes its memory now. It walks all locks.
+    Memory,
 }
 
 /// The answer to a [`BackupQuery`].
@@ -404,6 +407,13 @@ pub enum Found {
     PartialRestores(BTreeMap<RestoreId, PartialRestore>),
     /// See [`BackupQuery::Provenance`]. None if none has.
     Provenance(Option<Provenance>),
+    /// See [`BackupQuery::Memory`]. Both are estimates in bytes, as quotas count them.
+    Memory {
+        /// Of each queue and namespace, also those that are staged.
+        resources: BTreeMap<Resource, u64>,
+        /// Of each tenant's locks and sessions.
+        locks: BTreeMap<String, u64>,
+    },
 }
 
 /// A shard's counters, and whether it can take a backup.
@@ -492,6 +502,7 @@ tagged!(BackupQuery, "backup query", {
     90 => Collections { namespace, from },
     190 => PartialRestores,
     191 => Provenance(resource),
+    192 => Memory,
 });
 
 tagged!(Found, "answer to a backup query", {
@@ -502,4 +513,5 @@ tagged!(Found, "answer to a backup query", {
     90 => Collections { parts, next },
     190 => PartialRestores(restores),
     191 => Provenance(provenance),
+    192 => Memory { resources, locks },
 });

@@ -12,7 +12,7 @@ use crate::{
     cache::{CacheCommand, store::Place},
     locks::{LAST_START, reply::LockRefusal},
     meta::backup::{
-        BackupAnswer, BackupQuery, Base, Begin, Found, Moment, Phase, Piece, Progress,
+        BackupAnswer, BackupQuery, Base, Begin, Found, Moment, Phase, Piece, Progress, Resource,
         RestoreCommand, ShardSummary,
     },
     meta::reply::MetaRefusal,
@@ -60,6 +60,7 @@ impl Shard {
                 let found = Found::Values { values, next };
                 (self.cache.requires_encryption(*namespace), found)
             }
+            BackupQuery::Memory => (false, self.measure_memory()),
             // Only the meta shard has them.
             BackupQuery::PartialRestores => (false, Found::PartialRestores(BTreeMap::new())),
             BackupQuery::Provenance(_) => (false, Found::Provenance(None)),
@@ -69,6 +70,18 @@ impl Shard {
             requires_encryption,
             found,
         }
+    }
+
+    fn measure_memory(&self) -> Found {
+        let mut resources = BTreeMap::<_, u64>::new();
+        for (id, bytes) in self.queues.memory_by_queue() {
+            *resources.entry(Resource::Queue(id)).or_default() += bytes;
+        }
+        for (id, bytes) in self.cache.memory_by_namespace() {
+            *resources.entry(Resource::Namespace(id)).or_default() += bytes;
+        }
+        let locks = self.lock_memory_by_tenant();
+        Found::Memory { resources, locks }
     }
 
     /// Whether there are queues or namespaces is for the meta shard to say.

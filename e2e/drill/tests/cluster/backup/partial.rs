@@ -81,6 +81,27 @@ async fn deleted_ones_come_back_and_nothing_else_changes() -> anyhow::Result<()>
     .await
 }
 
+/// A copy takes about 0.6 MiB, and is loaded between two measurements.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_does_not_fit_a_quota_is_not_restored() -> anyhow::Result<()> {
+    const SCRIPT: &str = r#"
+        lockstepctl queue create orders --partitions 2
+        seq 5500 | lockstepctl queue publish orders --delay 1h
+        lockstepctl backup save all.backup
+        lockstepctl quota set shop --memory 1Mi
+        lockstepctl backup restore all.backup --queue orders=shop.a
+        fails 'tenant shop: raise the quota' lockstepctl backup restore all.backup --queue orders=shop.b
+        shows '[.queues[].name] == ["orders", "shop.a"]' queue ls
+        lockstepctl backup restore all.backup --queue orders=bank.b
+        lockstepctl quota set shop --memory 2Mi
+        eventually lockstepctl backup restore all.backup --queue orders=shop.b
+        shows '.delayed == 5500' queue describe shop.b"#;
+    with_cluster(alone("partial-quota", 2), LIMIT, async |cluster| {
+        shell(cluster, cluster.dir(), SCRIPT).await.map(drop)
+    })
+    .await
+}
+
 /// Of formats 2, 3 and 4. Format 1 has no names.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_backups_of_releases_restore_under_new_names() -> anyhow::Result<()> {

@@ -6,6 +6,7 @@
 pub mod end;
 mod plan;
 mod present;
+mod quota;
 mod selection;
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
@@ -154,6 +155,7 @@ impl Restore {
                 return Err(Status::from(aborted()));
             }
             let response = loaded?;
+            quota::check(&self.node, &staged).await?;
             Ok((response, self.commit(&staged).await?))
         };
         let done = tokio::select! {
@@ -235,7 +237,8 @@ impl Restore {
                 piece: share.piece,
             };
             let store = || router.store(share.shard, command.clone().into(), share.bytes.clone());
-            answered(wait_for_memory(store, NO_MEMORY).await?)
+            let stored = wait_for_memory(store, NO_MEMORY).await;
+            answered(stored.map_err(quota::with_remedy)?)
         });
         try_join_all(loads).await.map(drop)
     }
