@@ -90,7 +90,7 @@ impl Replica {
             }
             Command::Lock(LockCommand::Acquire { locks: specs, .. }) => {
                 let mut names = specs.iter().map(|spec| spec.name.as_str());
-                return names.find_map(|name| locks(tenant::of_name(name)));
+                return names.find_map(|name| locks(tenant::of_lock(name)));
             }
             Command::Session(_) | Command::Lock(_) => return locks(None),
             Command::Queue(command) => return self.refuses_messages(room, command, queue),

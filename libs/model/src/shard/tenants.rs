@@ -55,7 +55,7 @@ impl Shard {
             sampler.add(bytes, || tenant::of_user(owner?));
         }
         for (name, bytes) in self.locks.memory_by_name() {
-            sampler.add(bytes, || tenant::of_name(name.as_str()));
+            sampler.add(bytes, || tenant::of_lock(name.as_str()));
         }
         // The indexes are shared out in proportion.
         let total = u128::from(sampler.total.max(1));

@@ -36,6 +36,13 @@ fn a_lock_counts_by_its_name_and_a_session_by_its_owner() {
 }
 
 #[test]
+fn a_lock_of_a_load_counts_for_the_tenant_of_its_namespace() {
+    let mut world = World::new();
+    hold(&mut world, "cache-load/shop.prices/1f");
+    assert!(world.shard.lock_memory_by_tenant().keys().eq(["shop"]));
+}
+
+#[test]
 fn one_lock_with_many_waiters_counts_for_all_of_them() {
     let mut world = World::new();
     for nth in 0..3_000 {

@@ -1,7 +1,8 @@
 //! Objects that refer to a cluster in another namespace: its tenants.
 //!
 //! Invariants: only the cluster's own spec admits a namespace. A tenant gets only the names that begin with its
-//! namespace and a dot; no namespace has a dot in its name, so no two tenants share a name.
+//! namespace and a dot, and locks that have `cache-load/` before that. No namespace has a dot or a slash in its name, so no
+//! two tenants share a name.
 
 use super::External;
 use crate::controllers::cluster::validate::Problem;

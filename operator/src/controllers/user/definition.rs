@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use kube::ResourceExt as _;
+use lockstep_model::tenant::LOAD_LOCK_PREFIX;
 
 use super::tokens::grace_period;
 use crate::{
@@ -177,7 +178,39 @@ pub(super) fn trespasses(user: &SyncUser, tenant: &str) -> Vec<Problem> {
                 "the service cluster or the verb admin",
             ));
         }
-        tenant::confine(tenant, "spec.permissions.prefix", &permission.prefix)
+        let is_for_loads =
+            permission.service == Service::Lock && permission.prefix.starts_with(LOAD_LOCK_PREFIX);
+        let before = if is_for_loads { LOAD_LOCK_PREFIX } else { "" };
+        let own = format!("{before}{tenant}");
+        tenant::confine(&own, "spec.permissions.prefix", &permission.prefix)
     });
     foreign.into_iter().chain(excess).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_tenant_may_use_the_load_locks_of_its_own_caches_only() {
+        for (service, prefix, verb, is_allowed) in [
+            ("lock", "cache-load/shop.", "use", true),
+            ("lock", "cache-load/shop.prices/", "use", true),
+            ("lock", "cache-load/", "use", false),
+            ("lock", "cache-load/shop", "use", false),
+            ("lock", "cache-load/bank.", "use", false),
+            ("lock", "cache-load/cache-load/shop.", "use", false),
+            ("lock", "cache-load/shop.", "admin", false),
+            ("queue", "cache-load/shop.", "use", false),
+            ("cache", "cache-load/shop.", "use", false),
+        ] {
+            let permission = json!({"service": service, "prefix": prefix, "verbs": [verb]});
+            let spec = json!({"clusterRef": {"name": "demo"}, "permissions": [permission]});
+            let user = SyncUser::new("web", serde_json::from_value(spec).unwrap());
+            let problems = trespasses(&user, "shop");
+            assert_eq!(problems.is_empty(), is_allowed, "{permission}");
+        }
+    }
 }
