@@ -1,5 +1,6 @@
 """TLS, certificates, tokens and limits."""
 
+import shutil
 import subprocess
 import time
 from collections.abc import Iterator
@@ -157,6 +158,18 @@ def test_strangers_are_told_what_is_missing(secure: Cluster, pki: Path) -> None:
         lockstep.connect(*secure.endpoints, request_timeout=2)
     with pytest.raises(lockstep.InvalidArgumentError, match="all three"):
         lockstep.connect(*secure.endpoints, certificate=pki / "ops/tls.crt")
+
+
+def test_a_revoked_certificate_is_named_as_the_likely_cause(secure: Cluster, pki: Path) -> None:
+    own = pki / "former"
+    secure.ctl("certs", "issue", str(pki), "--client", "former")
+    secure.ctl("certs", "revoke", str(pki), str(own / "tls.crt"))
+    shutil.copy(pki / "ca.crl", pki / "node-1")
+    secure.kill(0)
+    secure.restart(0)
+    files = {"authority": pki / "ca.crt", "certificate": own / "tls.crt", "key": own / "tls.key"}
+    with pytest.raises(lockstep.UnreachableError, match=r"refuses this client's certificate: if it is revoked"):
+        lockstep.connect(*secure.endpoints, request_timeout=2, **files)
 
 
 def test_a_caller_over_its_rate_is_slowed_down_and_loses_nothing(secure: Cluster, pki: Path) -> None:

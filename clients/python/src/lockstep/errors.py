@@ -46,6 +46,12 @@ _NODE_IS_AWAY = frozenset(
 )
 # A node says nothing about a method that it does not know.
 _UNKNOWN_CALL = "the node does not know this call: it runs an older release than this client; upgrade the cluster"
+# In TLS 1.3 a node refuses a certificate after the handshake. gRPC only logs that alert, and reports damaged data.
+_TLS_ALERT = "TSI_DATA_CORRUPTED"
+_CERTIFICATE_REFUSED = (
+    "the node probably refuses this client's certificate: if it is revoked, expired or of another cluster, get a new "
+    "one; `lockstepctl whoami` with that certificate says why"
+)
 _CODES = {code.value[0]: code for code in grpc.StatusCode}
 
 
@@ -226,8 +232,11 @@ def refusal_of_call(error: grpc.aio.AioRpcError, kind: type[RefusedError] = Refu
         elif detail.Unpack(retry):
             retry_after = retry.retry_delay.ToTimedelta().total_seconds()
     code = _CODES[error.code().value[0]]  # a forked process has a `grpc` of its own
+    words = error.details() or (_UNKNOWN_CALL if code is grpc.StatusCode.UNIMPLEMENTED else "the call failed")
+    if not reason and _TLS_ALERT in words:
+        words = f"{_CERTIFICATE_REFUSED}. gRPC says: {words}"
     return _KINDS.get(reason, kind)(
-        error.details() or (_UNKNOWN_CALL if code is grpc.StatusCode.UNIMPLEMENTED else "the call failed"),
+        words,
         reason=reason,
         code=code,
         metadata=metadata,
