@@ -245,8 +245,7 @@ class Bench:
             with timed(f"publish_as_{user}"):
                 producer.publish(lockstep.Message(DATA, key=next(self._names)))
         for user in ("use", "consume"):
-            # With its opening, because an open consumer has its message before the program asks. Without its closing,
-            # which takes half a second longer whenever the next message is on its way.
+            # With its opening, because an open consumer has its message before the program asks. Without its closing.
             with contextlib.ExitStack() as stack, timed(f"consume_as_{user}"):
                 next(iter(stack.enter_context(clients[user].queue("orders").consumer(1)))).ack()
         with clients["use"].queue("orders").consumer(1) as consumer:

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import gc
 import signal
+import time
 from typing import Any
 
 import pytest
@@ -37,6 +38,24 @@ async def test_what_is_published_is_consumed_once_settled(client: aio.Client, na
             await delivery.ack()
         assert await queue.depth() == aio.Depth(0, 0, 0, 0)
         assert await consumer.receive(timeout=0.1) is None
+
+
+async def test_a_consumer_closes_at_once_while_a_message_is_on_its_way(node: Cluster, name: str) -> None:
+    async with aio.connect(*node.endpoints) as client:
+        queue, times = client.queue(name), []
+        await queue.create(partitions=1)
+        async with queue.producer() as producer:
+            for _ in range(10):
+                await producer.publish("job")
+        for _ in range(9):
+            async with queue.consumer() as consumer:
+                # The acknowledgement brings the next message.
+                await (await anext(consumer)).ack()
+                began = time.monotonic()
+            times.append(time.monotonic() - began)
+        # A node waits half a second for a consumer that may only be cut off.
+        assert sorted(times)[-2] < 0.5, times
+        assert await queue.depth() == aio.Depth(ready=1, delayed=0, in_flight=0, dead=0)
 
 
 async def test_a_deletion_whose_answer_is_lost_succeeds(

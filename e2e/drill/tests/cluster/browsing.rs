@@ -170,7 +170,13 @@ async fn consumers(queues: &Queues, mut streaming: Raw, mut polling: Raw) -> any
         credit: 1,
         ..pb::OpenConsumer::default()
     });
-    for request in [open, Request::Credit(pb::SetCredit { credit: 3 })] {
+    for request in [
+        open,
+        Request::Credit(pb::SetCredit {
+            credit: 3,
+            leaving: false,
+        }),
+    ] {
         requests
             .send(pb::ConsumeRequest {
                 request: Some(request),

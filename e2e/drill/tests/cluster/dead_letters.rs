@@ -293,7 +293,11 @@ async fn priorities_ttls_and_creation_hold_for_the_whole_queue() -> anyhow::Resu
             is_served.then_some(()).ok_or(format!("{info:?}"))
         })
         .await?;
-        say(Request::Credit(pb::SetCredit { credit: 256 })).await?;
+        say(Request::Credit(pb::SetCredit {
+            credit: 256,
+            leaving: false,
+        }))
+        .await?;
         let mut got = Vec::new();
         while got.len() < priorities.len() {
             let answer = answers.message().await?.context("the stream has ended")?;

@@ -187,6 +187,31 @@ async fn take_and_cancel(client: &mut Client, queue: &str) -> anyhow::Result<Byt
     }
 }
 
+/// Closing in order and being cut off look the same at first, unless the client says which it is.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_closes_at_once_while_a_message_is_on_its_way() -> anyhow::Result<()> {
+    with_cluster(ClusterOptions::new("leaving"), LIMIT, async |cluster| {
+        let mut client = raw(cluster, 0)?;
+        create(&mut client, "orders", pb::QueueSettings::default()).await?;
+        publish(&mut client, "orders", vec![message("job", "a"); 10]).await?;
+        let (queues, mut times) = (crate::clients::connect(cluster).await?.queues(), Vec::new());
+        for _ in 0..9 {
+            let mut consumer = queues.consumer("orders", 1);
+            // The acknowledgement brings the next message.
+            consumer.next().await?.ack().await?;
+            let began = Instant::now();
+            consumer.close().await;
+            times.push(began.elapsed());
+        }
+        let slow = times.iter().filter(|it| it.as_millis() >= 500);
+        ensure!(slow.count() <= 1, "{times:?}");
+        let got = drain(&mut client, "orders").await?;
+        ensure!(got.get("a") == Some(&vec!["job".to_owned()]), "{got:?}");
+        Ok(())
+    })
+    .await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_that_is_cut_off_keeps_its_messages() -> anyhow::Result<()> {
     with_cluster(ClusterOptions::new("cut-off"), LIMIT, async |cluster| {

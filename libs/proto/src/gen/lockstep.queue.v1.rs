@@ -689,6 +689,10 @@ pub struct SetCredit {
     /// The consumer takes so many deliveries at a time: those that it has not settled count. 0 pauses it.
     #[prost(uint32, tag = "1")]
     pub credit: u32,
+    /// True: the consumer handles none of its unsettled deliveries, nor any later one, and ends its requests next. The node
+    /// then gives them back at once. Otherwise it first waits half a second, to see whether the stream was only cut off.
+    #[prost(bool, tag = "2")]
+    pub leaving: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SettleDeliveries {

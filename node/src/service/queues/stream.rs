@@ -117,6 +117,7 @@ pub fn serve(
                 observer: &observer,
                 listed: list(&client, &consumer),
                 can_return,
+                is_leaving: false,
                 heard: Instant::now(),
                 lease: Duration::from_millis(consumer.queue.record.definition.first_lease().0),
                 consumer,
@@ -242,6 +243,8 @@ struct Session<'a> {
     observer: &'a Observer,
     listed: Listed,
     can_return: bool,
+    /// True if the client has said that it handles nothing more, not even what is on its way to it.
+    is_leaving: bool,
     /// When the client last said something.
     heard: Instant,
     /// How long its last delivery was leased for.
@@ -296,7 +299,8 @@ impl Session<'_> {
             }
             if !open && self.settling.is_empty() {
                 // The requests of a stream that is cancelled end as if it was closed, but nobody reads its answers.
-                let is_cut_off = self.consumer.may_have_messages()
+                let is_cut_off = !self.is_leaving
+                    && self.consumer.may_have_messages()
                     && timeout(PARTING, self.answers.closed()).await.is_ok();
                 if !is_cut_off {
                     self.consumer.leave(self.router).await;
@@ -406,6 +410,7 @@ impl Session<'_> {
             Some(Request::Credit(to)) => {
                 self.consumer.resize(credit("credit", to.credit)?);
                 self.listed.set_prefetch(to.credit);
+                self.is_leaving = to.leaving;
             }
             Some(Request::Settle(request)) => self.settle(request)?,
             Some(Request::Open(_)) | None => {

@@ -214,7 +214,7 @@ class Subscription:
             async with asyncio.timeout(timeout):
                 await self._leases.is_empty.wait()
                 if self._link is not None:
-                    # The end of the requests tells the node that the consumer has left.
+                    self._link.send(queue.ConsumeRequest(credit=queue.SetCredit(leaving=True)))
                     self._link.send(None)
                     await asyncio.wait([self._serving], timeout=_LEAVE_LIMIT)
         self._serving.cancel()

@@ -235,8 +235,7 @@ impl Leases {
         }
         if self.told_credit != self.credit {
             self.told_credit = self.credit;
-            let credit = self.credit;
-            return Some(request(Request::Credit(SetCredit { credit })));
+            return Some(set_credit(self.credit, false));
         }
         let mut notices = Vec::new();
         let (mut settlements, mut bytes) = (Vec::new(), 0);
@@ -441,6 +440,10 @@ fn is_damaged(delivery: &wire::Delivery) -> bool {
     let message = delivery.message.as_ref();
     let checksum = message.and_then(|message| Some((message, message.checksum?)));
     checksum.is_some_and(|(message, checksum)| crc32fast::hash(&message.data) != checksum)
+}
+
+pub(super) const fn set_credit(credit: u32, leaving: bool) -> ConsumeRequest {
+    request(Request::Credit(SetCredit { credit, leaving }))
 }
 
 const fn request(request: Request) -> ConsumeRequest {

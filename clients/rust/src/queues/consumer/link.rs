@@ -13,7 +13,10 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{Shared, leases::Arrival};
+use super::{
+    Shared,
+    leases::{Arrival, set_credit},
+};
 use crate::{
     address::Address,
     backoff,
@@ -163,15 +166,7 @@ impl Task {
                             () = sleep(due.map_or(silent, |due| due.min(silent)).left()) => {}
                         }
         }
-        // The end of the requests tells the node that the consumer has left.
-        let Link {
-            outbound,
-            mut inbound,
-            ..
-        } = link;
-        drop(outbound);
-        let left = async { while let Ok(Some(_)) = inbound.message().await {} };
-        let _given_up = timeout(LEAVE_LIMIT, left).await;
+        let _given_up = timeout(LEAVE_LIMIT, leave(link)).await;
         End::Done
     }
 
@@ -239,4 +234,17 @@ impl Task {
             End::Refused(error)
         }
     }
+}
+
+/// Tells the node that the consumer leaves, and waits until it has ended the stream.
+async fn leave(link: Link) {
+    let Link {
+        outbound,
+        mut inbound,
+        ..
+    } = link;
+    // A stream that does not take it has ended.
+    let _ended = outbound.send(set_credit(0, true)).await;
+    drop(outbound);
+    while let Ok(Some(_)) = inbound.message().await {}
 }

@@ -337,7 +337,12 @@ async fn receipts(client: &mut Client, findings: &mut Findings) -> anyhow::Resul
 }
 
 async fn streams(client: &mut Client, findings: &mut Findings) -> anyhow::Result<()> {
-    let credit = |credit| Some(Request::Credit(pb::SetCredit { credit }));
+    let credit = |credit| {
+        Some(Request::Credit(pb::SetCredit {
+            credit,
+            leaving: false,
+        }))
+    };
     for (what, requests) in [
         ("credit before opening", vec![credit(1)]),
         ("huge credit", vec![open("q", u32::MAX)]),

@@ -3637,6 +3637,7 @@ func (x *OpenConsumer) GetHeld() [][]byte {
 type SetCredit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Credit        uint32                 `protobuf:"varint,1,opt,name=credit,proto3" json:"credit,omitempty"`
+	Leaving       bool                   `protobuf:"varint,2,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3676,6 +3677,13 @@ func (x *SetCredit) GetCredit() uint32 {
 		return x.Credit
 	}
 	return 0
+}
+
+func (x *SetCredit) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
+	}
+	return false
 }
 
 type SettleDeliveries struct {
@@ -6094,9 +6102,10 @@ const file_lockstep_queue_v1_queue_proto_rawDesc = "" +
 	"consumerId\x12\x16\n" +
 	"\x06credit\x18\x03 \x01(\rR\x06credit\x12\x1a\n" +
 	"\breceived\x18\x04 \x03(\fR\breceived\x12\x12\n" +
-	"\x04held\x18\x05 \x03(\fR\x04held\"#\n" +
+	"\x04held\x18\x05 \x03(\fR\x04held\"=\n" +
 	"\tSetCredit\x12\x16\n" +
-	"\x06credit\x18\x01 \x01(\rR\x06credit\"r\n" +
+	"\x06credit\x18\x01 \x01(\rR\x06credit\x12\x18\n" +
+	"\aleaving\x18\x02 \x01(\bR\aleaving\"r\n" +
 	"\x10SettleDeliveries\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\x04R\trequestId\x12?\n" +

@@ -219,7 +219,7 @@ fn a_stopped_consumer_is_done_once_nothing_is_left() {
     fixture.deliver(&["a"]);
     fixture.leases.stop();
     let credit = fixture.leases.next(fixture.now).unwrap().request;
-    assert_eq!(credit, Some(Request::Credit(SetCredit { credit: 0 })));
+    assert_eq!(credit, Some(Request::Credit(SetCredit::default())));
     let _settled = fixture.settle("a");
     fixture.said();
     assert!(!fixture.leases.is_done());
@@ -246,7 +246,7 @@ fn an_attempt_that_times_out_fails_only_a_message_that_was_taken_in_time() {
     assert_eq!(leases.tick(at(18)), Some(at(19)));
     leases.tick(at(19));
     assert_eq!(*arrivals[0].lease.borrow(), Lease::Lost);
-    let credit = |credit| Some(request(Request::Credit(SetCredit { credit })));
+    let credit = |credit| Some(set_credit(credit, false));
     assert_eq!(leases.next(at(19)), credit(0), "nobody takes messages");
 
     // The shard may be without a leader just then.
