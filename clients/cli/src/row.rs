@@ -26,6 +26,7 @@ use std::{
 use lockstep_client::{
     Lifecycle, ReplicaStatus, SessionInfo, SessionView, ShardStatus, UpgradeStatus,
 };
+use lockstep_model::text::several;
 use serde::Serialize;
 
 pub(crate) use self::{
@@ -154,8 +155,8 @@ pub(crate) struct Held {
 
 impl fmt::Display for Held {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { messages, keys, .. } = self;
-        write!(f, "{messages} messages and {keys} cached keys")
+        let messages = several(self.messages, "message");
+        write!(f, "{messages} and {}", several(self.keys, "cached key"))
     }
 }
 
@@ -191,7 +192,8 @@ impl fmt::Display for Expired {
         } = self;
         write!(
             f,
-            "{messages} of these messages and {keys} of these keys have expired and were dropped; {delays} delays have ended"
+            "{messages} of these messages and {keys} of these keys have expired and were dropped; {} ended",
+            several(*delays, "delay")
         )
     }
 }

@@ -396,7 +396,7 @@ test('lockstepctl takes an https endpoint, lists only jobs, and names the right 
   const { jobs } = await described('--endpoints', `https://${cluster.client.LOCKSTEP_ENDPOINTS}`, 'job', 'ls', '--limit', '1');
   assert.deepEqual(jobs.map((job) => [job.name, job.every_ms]), [['report', 86_400_000]]);
   await writeFile(path('shop.token'), tokens.shop);
-  await assert.rejects(ctl('--token-file', 'shop.token', 'lock', 'run', 'a', '--', 'true'), /lacks a rule that begins with `lock use`/);
+  await assert.rejects(ctl('--token-file', 'shop.token', 'lock', 'run', 'a', '--', 'true'), /"shop" may not do this: it lacks a rule that begins with `lock use`/);
 });
 
 test('rights to a prefix list its queues, and show no others and no values', { skip }, async () => {

@@ -127,7 +127,7 @@ impl Known {
             None => format!("a rule that begins with `{service} {verb}`"),
         };
         Err(Fault::permission_denied(format!(
-            "{name:?} may not {verb} this: it lacks {rule}"
+            "{name:?} may not do this: it lacks {rule}"
         )))
     }
 }

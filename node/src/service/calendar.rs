@@ -7,6 +7,7 @@ use std::iter::successors;
 
 use croner::{
     Cron,
+    errors::CronError,
     parser::{CronParser, FixedTimeRule, Year},
 };
 use jiff::{ZonedDateTime, tz::TimeZone};
@@ -24,6 +25,7 @@ const HORIZON_YEARS: i16 = 30;
 const MAX_COUNTED: usize = 10_000;
 const CRON_FORM: &str =
     "must be the five fields of cron, such as `0 2 * * MON-FRI`, or six with the seconds first";
+const CRON_RANGES: &str = "second and minute 0-59, hour 0-23, day 1-31, month 1-12, weekday 0-7";
 
 /// A calendar that can be searched.
 pub(super) struct Times {
@@ -68,7 +70,14 @@ impl Times {
             let words = format!("{CRON_FORM}, in at most {MAX_CRON_BYTES} bytes of ASCII");
             return Err(Fault::invalid("cron", words));
         }
-        let invalid = |error| Fault::invalid("cron", format!("{CRON_FORM} ({error})"));
+        let invalid = |error: CronError| {
+            let words = if let CronError::ComponentError(why) = &error {
+                format!("{CRON_FORM}: {CRON_RANGES} ({why})")
+            } else {
+                format!("{CRON_FORM} ({error})")
+            };
+            Fault::invalid("cron", words)
+        };
         // As in Vixie cron, a list of hours is as fixed as one hour when summer time changes.
         let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard);
         let parser = parser.year(Year::Disallowed).build();
@@ -192,6 +201,23 @@ mod tests {
         assert_eq!(skip(3, 2), (at(1), 1));
         assert_eq!(skip(3, 0), (at(3), 3));
         assert_eq!(skip(1_000_000, 5), (at(999_995), MAX_COUNTED as u64));
+    }
+
+    #[test]
+    fn a_number_out_of_range_is_refused_with_the_ranges() {
+        for cron in ["0 0 0 1 1 0", "59 59 23 31 12 7"] {
+            assert!(times(cron, "").is_ok(), "{cron}");
+        }
+        for cron in [
+            "60 * * * *",
+            "* 24 * * *",
+            "* * 32 * *",
+            "* * * 13 *",
+            "* * * * 8",
+        ] {
+            let words = times(cron, "").err().unwrap().message;
+            assert!(words.contains(CRON_RANGES), "{words}");
+        }
     }
 
     #[test]

@@ -20,7 +20,7 @@ use lockstep_client::{
     RestoreExpired, RestoreProgress,
 };
 use lockstep_envelope::Keyring;
-use lockstep_model::text::printable;
+use lockstep_model::text::{printable, several};
 use tokio::{sync::mpsc, task::spawn_blocking};
 
 use self::inventory::Inventory;
@@ -96,8 +96,11 @@ async fn print(client: &Client, keys: Option<&Keyring>, output: &Output) -> Resu
     let failed = |error: io::Error| cannot(Path::new("standard output"), "be written", &error);
     let saved = write(client, output.bytes(), keys, output, failed).await?;
     output.progress(format_args!(
-        "saved {} shards of cluster {} with {}: {} bytes",
-        saved.shards, saved.cluster_id, saved.held, saved.file_bytes
+        "saved {} of cluster {} with {}: {} bytes",
+        several(saved.shards.into(), "shard"),
+        saved.cluster_id,
+        saved.held,
+        saved.file_bytes
     ));
     Ok(())
 }
@@ -123,8 +126,8 @@ async fn save(
     match output.format() {
         Format::Json => output.json(&saved),
         Format::Table => output.write(&format!(
-            "saved {} shards of cluster {} with {} to {}: {} bytes of state, {} in the file\n",
-            saved.shards,
+            "saved {} of cluster {} with {} to {}: {} bytes of state, {} in the file\n",
+            several(saved.shards.into(), "shard"),
             saved.cluster_id,
             saved.held,
             saved.file,
@@ -254,8 +257,10 @@ fn report(
             expired,
         }),
         Format::Table => output.write(&format!(
-            "restored {} shards from cluster {from_cluster_id} with {held}; new tokens start above {}\n{}",
-            restored.shards, restored.tokens_above, expired.map(|it| format!("{it}\n")).unwrap_or_default()
+            "restored {} from cluster {from_cluster_id} with {held}; new tokens start above {}\n{}",
+            several(restored.shards.into(), "shard"),
+            restored.tokens_above,
+            expired.map(|it| format!("{it}\n")).unwrap_or_default()
         )),
     }
 }

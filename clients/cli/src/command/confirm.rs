@@ -7,6 +7,8 @@ use std::io::{self, IsTerminal as _};
 
 use lockstep_client::{Reason, RequestError};
 
+use lockstep_model::text::several;
+
 use crate::{exit::Failure, output::Output};
 
 /// Asks whether to delete `what`, unless it holds none of the `items` that `count` finds.
@@ -21,8 +23,7 @@ pub(crate) async fn deletion(
     }
     let holds = match count.await {
         Ok(0) => return Ok(()),
-        Ok(1) => format!("holds 1 {items}"),
-        Ok(count) => format!("holds {count} {items}s"),
+        Ok(count) => format!("holds {}", several(count, items)),
         // The deletion says so in its own words.
         Err(RequestError::Refused(error)) if is_missing(&error.reason) => return Ok(()),
         Err(error) => format!("may hold {items}s ({error})"),

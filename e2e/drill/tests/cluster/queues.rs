@@ -732,7 +732,7 @@ async fn a_queue_that_is_deleted_if_it_is_empty_loses_no_message() -> anyhow::Re
             );
             if let Err(refused) = deleted {
                 let words = refused.message();
-                ensure!(words.contains("holds 1 messages"), "{refused}");
+                ensure!(words.contains("holds 1 message,"), "{refused}");
                 publish(&mut publisher, "race", vec![message("data", "")]).await?;
                 delete(&mut other, "race", false).await?;
             }

@@ -117,6 +117,12 @@ pub fn printable_json(json: &str) -> String {
     safe
 }
 
+/// `1 key`, `3 keys`: a count with a noun whose plural ends in `s`.
+#[must_use]
+pub fn several(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// Text with `…` for its middle, if it has over `max_chars` characters. An error's remedy is at its end.
 #[must_use]
 pub fn shorten(text: &str, max_chars: usize) -> Cow<'_, str> {

@@ -6,6 +6,7 @@
 use lockstep_model::{
     Answer, MetaAnswer, MetaCommand, MetaQuery, Query, ShardId,
     queue::id::{QueueId, QueueName},
+    text::several,
 };
 
 use super::definitions::{self, is_gone};
@@ -79,7 +80,8 @@ async fn delete_empty(
         Ok(0) => Ok(()),
         Ok(messages) => {
             let words = format!(
-                "queue {name} holds {messages} messages, including dead letters, follow-ups and messages in flight: empty it first"
+                "queue {name} holds {}, including dead letters, follow-ups and messages in flight: empty it first",
+                several(messages, "message")
             );
             let fault = Fault::failed(Reason::QueueNotEmpty, words);
             Err(fault.with("queue", name).with("messages", messages))

@@ -9,7 +9,10 @@ use std::{
 
 use lockstep_client::{Client, Reason, RequestError, RestoreSelection, RestoredSelection};
 use lockstep_envelope::Keyring;
-use lockstep_model::{name::Name, text::printable};
+use lockstep_model::{
+    name::Name,
+    text::{printable, several},
+};
 use serde_json::json;
 use tokio::sync::mpsc;
 
@@ -215,7 +218,9 @@ fn report(
         ));
     }
     output.write(&format!(
-        "restored {all} with {messages} messages and {keys} cached keys\n"
+        "restored {all} with {} and {}\n",
+        several(messages, "message"),
+        several(keys, "cached key")
     ))?;
     if expired == Expired::default() {
         return Ok(());

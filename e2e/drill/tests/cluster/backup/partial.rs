@@ -34,7 +34,7 @@ const MISTAKE: &str = r#"
     lockstepctl queue create other
     lockstepctl cache ns create sessions
     lockstepctl cache put sessions alice blue --ttl 1h
-    lockstepctl backup save all.backup
+    lockstepctl backup save all.backup | grep 'with 3002 messages and 1 cached key to'
     shows '.queues[1] == {name: "orders", messages: 3001}' backup verify --list all.backup
 
     seq 2 | lockstepctl queue publish other
@@ -68,7 +68,9 @@ const UNDO: &str = r#"
     shows .repeated backup restore all.backup --queue orders --namespace sessions
     shows '.ready == 0' queue describe orders
     lockstepctl backup restore all.backup --queue orders=copy 2>&1 | grep 'copy keeps its dead letters'
-    lockstepctl backup restore all.backup --queue failed 2>&1 | grep 'failed was subscribed to topic sales'
+    lockstepctl backup restore all.backup --queue failed >said 2>&1
+    grep 'failed was subscribed to topic sales' said
+    grep -x 'restored queue failed with 1 message and 0 cached keys' said
     shows '.ready == 2' queue describe other
     test "$(lockstepctl lock run one -- printenv LOCKSTEP_TOKEN)" -lt "$(($(cat token) + 10))""#;
 

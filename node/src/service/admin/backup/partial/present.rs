@@ -7,6 +7,7 @@ use lockstep_model::{
     Answer, CacheAnswer, CacheQuery, Query,
     meta::{NamespaceRecord, QueueRecord},
     name::Name,
+    text::several,
 };
 
 use crate::{
@@ -38,7 +39,7 @@ pub(super) async fn check_no_messages(router: &Router, record: &QueueRecord) -> 
         count => Err(not_empty(
             "queue",
             &record.name,
-            &format!("holds {count} messages"),
+            &format!("holds {}", several(count, "message")),
         )),
     }
 }
@@ -58,7 +59,11 @@ pub(super) async fn check_no_keys(router: &Router, record: &NamespaceRecord) -> 
     }
     match count {
         0 => Ok(()),
-        count => Err(not_empty("namespace", name, &format!("holds {count} keys"))),
+        count => Err(not_empty(
+            "namespace",
+            name,
+            &format!("holds {}", several(count, "key")),
+        )),
     }
 }
 
