@@ -35,6 +35,8 @@ pub struct RestoredSelection {
     pub is_repeated: bool,
     /// The restored queues that keep their dead letters, because their dead-letter queue was not chosen and does not exist.
     pub without_dead_letter_queue: Vec<String>,
+    /// The follow-ups that were left out, because their source got a new name and their queue was not chosen.
+    pub follow_ups_left_out: u64,
 }
 
 impl RestoreSelection {

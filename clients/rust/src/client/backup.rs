@@ -124,6 +124,7 @@ impl Client {
             expired: RestoreExpired::from_wire(response.expired.unwrap_or_default()),
             is_repeated: response.repeated,
             without_dead_letter_queue: response.without_dead_letter_queue,
+            follow_ups_left_out: response.follow_ups_left_out,
         })
     }
 

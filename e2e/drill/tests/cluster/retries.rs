@@ -315,7 +315,8 @@ async fn a_restore_keeps_policies_blocked_keys_ids_and_follow_ups() -> anyhow::R
         cluster
             .script("lockstepctl backup restore all", files.path())
             .await?;
-        let copy = "lockstepctl backup restore all --queue orders=copy";
+        let copy = "lockstepctl backup restore all --queue orders=copy | grep 'left out 2 waiting follow-ups.*own name'
+            lockstepctl -o json backup restore all --queue orders=second | jq -e '.follow_ups_left_out == 2'";
         cluster.script(copy, files.path()).await?;
         shell(cluster, AFTER).await?;
         let queues = connect(cluster).await?.queues();

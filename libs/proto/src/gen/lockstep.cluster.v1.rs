@@ -425,6 +425,9 @@ pub struct RestoreResponse {
     pub without_dead_letter_queue: ::prost::alloc::vec::Vec<
         ::prost::alloc::string::String,
     >,
+    /// With a selection: the follow-ups that were left out, because their source got a new name and their queue was not chosen.
+    #[prost(uint64, tag = "9")]
+    pub follow_ups_left_out: u64,
 }
 /// What ended between a backup and its restore.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -205,6 +205,7 @@ fn report(
             "namespaces": namespaces.values().collect::<Vec<_>>(),
             "messages": messages,
             "keys": keys,
+            "follow_ups_left_out": restored.follow_ups_left_out,
             "expired": expired,
             "repeated": restored.is_repeated,
         }));
@@ -222,6 +223,13 @@ fn report(
         several(messages, "message"),
         several(keys, "cached key")
     ))?;
+    if restored.follow_ups_left_out > 0 {
+        output.write(&format!(
+            "left out {}, which the original queue may still publish: a restore under the queue's own name brings \
+             follow-ups back\n",
+            several(restored.follow_ups_left_out, "waiting follow-up")
+        ))?;
+    }
     if expired == Expired::default() {
         return Ok(());
     }

@@ -145,15 +145,16 @@ impl Piece {
     }
 
     /// Sends each of its follow-ups to the queue that `target` gives for the one that it names, or else leaves it out.
-    /// `bodies` has one for each of [`Self::bodies`], before and afterwards.
+    /// `bodies` has one for each of [`Self::bodies`], before and afterwards. Returns how many it left out.
     pub fn redirect_follow_ups<B>(
         &mut self,
         bodies: &mut Vec<B>,
         target: impl Fn(&Name) -> Option<Name>,
-    ) {
+    ) -> u64 {
         let Self::Messages { items, .. } = self else {
-            return;
+            return 0;
         };
+        let before = items.len();
         let mut saved = std::mem::take(bodies).into_iter();
         items.retain_mut(|item| {
             let body = item.body().and_then(|_| saved.next());
@@ -166,6 +167,7 @@ impl Piece {
             bodies.extend(body);
             true
         });
+        (before - items.len()) as u64
     }
 
     /// Gives its data the staged ids that `ids` has for those of the backup. New messages get sequences that are greater by

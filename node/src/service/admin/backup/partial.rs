@@ -202,7 +202,8 @@ impl Restore {
                 // The piece, and its copy in the log entry or in the request to a leader.
                 let _charge = buffers.reserve(2 * (pieces.offset - read) as usize).await;
                 piece.stage(&self.ids, self.gap);
-                piece.redirect_follow_ups(&mut bodies, |to| self.plan.follow_up_queue(saved, to));
+                response.follow_ups_left_out += piece
+                    .redirect_follow_ups(&mut bodies, |to| self.plan.follow_up_queue(saved, to));
                 expired += piece.age(self.time.now(), |id| {
                     let record = queues.iter().find(|it| it.queue == id)?;
                     record.definition.retention
