@@ -116,8 +116,7 @@ def least_share(
     def waiting() -> list[int]:
         described = json.loads(cluster.ctl("queue", "describe", queue, "--output", "json"))
         # A partition is listed only once it has been used.
-        ready = {one["partition"]: one["ready"] for one in described["partitions"]}
-        return [ready.get(number, 0) for number in range(described["settings"]["partitions"])]
+        return [one["ready"] for one in described["partitions"]]
 
     def fill() -> bool:
         # Sends through one node may not reach every partition.

@@ -69,7 +69,6 @@ const Partitions = ({ partitions }) => html`
         <td class="number">${bytes(one.bytes)}</td>
       </tr>`,
     )}
-    ${partitions.length === 0 && html`<${Nothing} columns="8">No partition has been used yet.<//>`}
   <//>
 `;
 

@@ -363,8 +363,8 @@ test('an edit sends the settings that it does not know, and the revision that wa
   const sent = [];
   await on({ ...signedIn(fixtures.healthy), [GET]: at('1'), [UPDATE]: (asked) => sent.push(asked) }, 'queues?queue=mails', async (page, server) => {
     await page.getByRole('button', { name: 'Edit…' }).click();
-    server.fixture[GET] = { ...at('2'), partitions: [] };
-    await page.getByText('No partition has been used yet').waitFor();
+    server.fixture[GET] = { ...at('2'), partitions: [{ ...shown.partitions[0], ready: '7654321' }] };
+    await page.getByRole('cell', { name: '7,654,321' }).waitFor();
     await page.getByLabel('Visibility timeout').fill('soon');
     await page.getByRole('button', { name: 'Save' }).click();
     await page.getByText('Visibility timeout must be a whole number with a unit').waitFor();

@@ -6,7 +6,6 @@
 use std::io::{self, IsTerminal as _};
 
 use lockstep_client::{Reason, RequestError};
-
 use lockstep_model::text::several;
 
 use crate::{exit::Failure, output::Output};

@@ -297,6 +297,7 @@ async fn a_restore_keeps_policies_blocked_keys_ids_and_follow_ups() -> anyhow::R
         shows orders '.settings | [.min_backoff_ms, .max_backoff_ms, .attempt_timeout_ms] == [1, 3600000, 3600000]'
         shows orders '[.ready, .deliverable, .delayed, .dead, .follow_ups, .follow_up_queues] == [1, 0, 1, 1, 2, ["shipments"]]'
         shows copy '[.ready, .delayed, .dead, .follow_ups // 0] == [1, 1, 1, 0]'
+        lockstepctl queue ls | grep -E '^orders .* 2$'
         fails DELETION_PROTECTED lockstepctl queue rm orders
         lockstepctl queue cancel orders --id late-1
         fails 'no delayed message' lockstepctl queue cancel orders --id late-1

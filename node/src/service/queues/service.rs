@@ -231,17 +231,25 @@ impl QueueServer {
             let router = &router;
             async move { Ok::<_, Fault>((shard, view(router, id, shard).await?)) }
         });
-        let (mut partitions, mut awaited) = (Vec::new(), BTreeSet::new());
+        // A shard knows only the partitions that have had a message or a consumer.
+        let unused = queue.partitions().map(|one| pb::PartitionInfo {
+            partition: one.0,
+            shard: queue.shard_of(one).0,
+            totals: Some(pb::PartitionTotals::default()),
+            ..Default::default()
+        });
+        let (mut partitions, mut awaited) = (unused.collect::<Vec<_>>(), BTreeSet::new());
         for seen in join_all(views).await {
             let (shard, view) = seen?;
             let Some(view) = view else { continue };
             let now = view.now;
             for part in view.partitions {
-                partitions.push(convert::partition(&part, shard.0, age(&part, now)));
+                if let Some(info) = partitions.get_mut(part.partition.number.0 as usize) {
+                    *info = convert::partition(&part, shard.0, age(&part, now));
+                }
                 awaited.extend(part.follow_up_queues);
             }
         }
-        partitions.sort_by_key(|part| part.partition);
         let target = wire
             .settings
             .as_ref()

@@ -74,6 +74,7 @@ pub(super) async fn list(
                 "CONSUMERS",
                 "STATE",
                 "DELIVERABLE",
+                "FOLLOW-UPS",
             ];
             let mut table = Table::new(head);
             for queue in &found {
@@ -105,7 +106,7 @@ pub(super) async fn describe(client: &Client, name: &str, output: &Output) -> Re
     }
 }
 
-fn cells(found: &QueueDescription) -> [Cell; 9] {
+fn cells(found: &QueueDescription) -> [Cell; 10] {
     let info = &found.info;
     let depth = info.depth();
     [
@@ -118,6 +119,7 @@ fn cells(found: &QueueDescription) -> [Cell; 9] {
         depth.consumers.into(),
         state(&info.queue).into(),
         found.deliverable.into(),
+        found.follow_ups.into(),
     ]
 }
 

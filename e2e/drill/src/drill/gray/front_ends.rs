@@ -82,7 +82,6 @@ impl SqsProbe {
             let name = |number| format!("sqs-{nth}-{number}");
             let create = async |number: u32| {
                 queues.create(&name(number), &settings).await?;
-                // A partition is listed from its first use on.
                 Self::new(address, name(number)).warm_up().await?;
                 let partitions = queues.get(&name(number)).await?.partitions;
                 Ok(partitions.first().context("no partition")?.shard.0)

@@ -31,7 +31,8 @@ const MISTAKE: &str = r#"
     echo later | lockstepctl queue publish orders --delay 1h --id once
     lockstepctl topic create sales
     lockstepctl topic subscribe sales failed
-    lockstepctl queue create other
+    lockstepctl queue create other --partitions 4
+    shows '[.partitions[] | [.partition, .ready]] == [[0, 0], [1, 0], [2, 0], [3, 0]]' queue describe other
     lockstepctl cache ns create sessions
     lockstepctl cache put sessions alice blue --ttl 1h
     lockstepctl backup save all.backup | grep 'with 3002 messages and 1 cached key to'
