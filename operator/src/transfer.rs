@@ -6,7 +6,11 @@
 mod list;
 mod store;
 
-use std::{io::Write as _, path::PathBuf, process::Stdio};
+use std::{
+    io::Write as _,
+    path::PathBuf,
+    process::{Output, Stdio},
+};
 
 use anyhow::{Context as _, ensure};
 use futures::TryStreamExt as _;
@@ -60,6 +64,9 @@ pub enum Command {
         /// Passed on to lockstepctl.
         #[arg(long)]
         namespace: Vec<String>,
+        /// Gets what lockstepctl has said, if it succeeds.
+        #[arg(long)]
+        report: Option<PathBuf>,
     },
     /// Delete a backup from a store.
     Delete(Options),
@@ -109,6 +116,7 @@ pub async fn run(command: &Command) -> anyhow::Result<()> {
             latest,
             queue,
             namespace,
+            report,
         } => {
             let (store, mut path) = options.location.open()?;
             if *latest {
@@ -123,7 +131,11 @@ pub async fn run(command: &Command) -> anyhow::Result<()> {
             let mut lockstepctl = options.lockstepctl("restore");
             lockstepctl.args(queue.iter().map(|it| format!("--queue={it}")));
             lockstepctl.args(namespace.iter().map(|it| format!("--namespace={it}")));
-            restore(&*store, &path, options.sha256.as_deref(), lockstepctl).await
+            let said = restore(&*store, &path, options.sha256.as_deref(), lockstepctl).await?;
+            if let Some(report) = report {
+                std::fs::write(report, said)?;
+            }
+            Ok(())
         }
         Command::List(options) => {
             let (store, folder) = options.location.open()?;
@@ -239,12 +251,13 @@ async fn download(
     Ok(hex::encode(sum.finish().as_ref()))
 }
 
+/// Returns what the command has printed: its hints, and then its result.
 async fn restore(
     store: &dyn ObjectStore,
     path: &Path,
     sha256: Option<&str>,
     mut command: process::Command,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Vec<u8>> {
     let copy = tempfile::NamedTempFile::new()?;
     let mut file = tokio::fs::File::from_std(copy.reopen()?);
     let found = download(store, store.get(path).await?, &mut file).await?;
@@ -252,13 +265,16 @@ async fn restore(
         sha256.is_none_or(|expected| expected == found),
         "{path} has another checksum, {found}: nothing was restored"
     );
-    let status = command
-        .arg(copy.path())
-        .status()
-        .await
-        .context("cannot start lockstepctl")?;
+    let output = command.arg(copy.path()).output().await;
+    let Output {
+        status,
+        stdout,
+        stderr,
+    } = output.context("cannot start lockstepctl")?;
+    std::io::stderr().write_all(&stderr)?;
+    std::io::stdout().write_all(&stdout)?;
     ensure!(status.success(), "lockstepctl failed ({status})");
-    Ok(())
+    Ok([stderr, stdout].concat())
 }
 
 #[cfg(test)]
@@ -283,9 +299,8 @@ mod tests {
         assert_eq!((receipt.bytes, receipt.sha256.as_str()), (3, ABC));
         let again = save(&store, &path, shell("printf later")).await.unwrap();
         assert_eq!(again, receipt);
-        restore(&store, &path, Some(ABC), shell("grep -qx abc $1"))
-            .await
-            .unwrap();
+        let said = restore(&store, &path, Some(ABC), shell("cat $1; echo hint >&2")).await;
+        assert_eq!(said.unwrap(), b"hint\nabc");
         assert!(restore(&store, &path, None, shell("false")).await.is_err());
         store.put(&path, "abd".into()).await.unwrap();
         assert!(

@@ -97,10 +97,11 @@ async fn advance(
         Progress::Absent => begin(restore, namespace, context).await?,
         Progress::Running => running(restore),
         Progress::Blocked(why) => (RestorePhase::Running, JOB_BLOCKED, why),
-        Progress::Succeeded(_) => {
+        Progress::Succeeded(said) => {
             let job = Task::Restore.job(&restore.metadata);
-            let words = format!("it was restored; the log of the Job {job} has the counts");
-            (RestorePhase::Completed, "Completed", words)
+            let done = format!("the Job {job} has completed");
+            let lines: Vec<_> = [done.as_str()].into_iter().chain(said.lines()).collect();
+            (RestorePhase::Completed, "Completed", lines.join("; "))
         }
         Progress::Failed(why) => {
             let why =
@@ -127,13 +128,16 @@ async fn begin(restore: &SyncRestore, namespace: &str, context: &Context) -> kub
     let Some(cluster) = cluster.filter(backup::is_available) else {
         return pending("ClusterUnavailable", backup::UNAVAILABLE);
     };
+    let mut selection = spec.options();
+    // Kubernetes copies this file into the status of the pod.
+    selection.push(("report", "/dev/termination-log".to_owned()));
     let order = Order {
         task: Task::Restore,
         object: &restore.metadata,
         owner: restore.owner_ref(&()),
         source: &source,
         is_latest: false,
-        selection: &spec.options(),
+        selection: &selection,
         cluster: (&spec.cluster_ref.name, Some(&cluster.spec)),
         target: Some(backup::target(client, namespace, &cluster).await?),
         timeout_seconds: Some(spec.timeout_seconds.unwrap_or(SyncBackup::TIMEOUT_SECONDS)),

@@ -50,7 +50,7 @@ pub(crate) struct Order<'a> {
     pub(crate) source: &'a Source,
     /// The source of a restore names a folder, of which the latest backup is restored if there is one.
     pub(crate) is_latest: bool,
-    /// The options that choose the queues and namespaces of a restore, with their values. None restores everything.
+    /// The options of a restore of chosen queues and namespaces, with their values. None restores everything.
     pub(crate) selection: &'a [(&'static str, String)],
     /// The cluster's name, and its spec if it still exists.
     pub(crate) cluster: (&'a str, Option<&'a SyncClusterSpec>),

@@ -61,11 +61,26 @@ async fn a_restore_waits_for_its_backup_and_runs_once() {
         "{args:?}"
     );
     assert_eq!(
-        args[1..3],
-        ["--queue=orders=orders", "--namespace=$$(HOME)=old"]
+        args[1..4],
+        [
+            "--queue=orders=orders",
+            "--namespace=$$(HOME)=old",
+            "--report=/dev/termination-log"
+        ]
     );
-    assert_eq!(end_jobs(&world, "Complete").len(), 1);
+    // Without a pod, the Job's own message stands for the pod's last words.
+    let said = "restored queue orders\nleft out 2 waiting follow-ups\n";
+    let end = json!({"status": {"conditions": [{"type": "Complete", "status": "True", "message": said}]}});
+    world
+        .lock()
+        .patch_status("jobs", "undo-restore-undo", &end)
+        .unwrap();
     assert_eq!(step(&world, &client, "undo").await, "Completed Completed");
+    let found = world.lock().get("syncrestores", "undo").unwrap();
+    assert_eq!(
+        found["status"]["conditions"][0]["message"],
+        "the Job undo-restore-undo has completed; restored queue orders; left out 2 waiting follow-ups"
+    );
 
     world
         .lock()
