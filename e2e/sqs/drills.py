@@ -115,7 +115,6 @@ def least_share(
 
     def waiting() -> list[int]:
         described = json.loads(cluster.ctl("queue", "describe", queue, "--output", "json"))
-        # A partition is listed only once it has been used.
         return [one["ready"] for one in described["partitions"]]
 
     def fill() -> bool:
