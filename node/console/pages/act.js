@@ -12,6 +12,15 @@ const MAX_LINE = 600;
 /** Buttons for signed-in users only. */
 export const Actions = ({ children }) => isSignedIn() && html`<div class="actions">${children}</div>`;
 
+/** The act `removal`, or while its queue or namespace is protected, how to lift that. `update` makes the command from an option. */
+export function unlessProtected({ name, settings, manager }, update, removal) {
+  if (!settings.deletionProtection) return removal;
+  const remedy = manager
+    ? { words: `To delete it, first turn off its deletion protection in ${manager}, which manages it.` }
+    : { words: 'To delete it, first edit it and turn off “Deletion protection”.', line: update('--deletion-protection=false') };
+  return { label: removal.label, needs: removal.needs, title: `${name} is protected from deletion`, ...remedy };
+}
+
 /** Stands in for what only signed-in users get. */
 export const NeedsSignIn = ({ what }) =>
   html`<p class="quiet">To ${what} here, turn on authentication (<code>auth_dir</code>). Without it, use <code>lockstepctl</code>.</p>`;
@@ -110,8 +119,8 @@ function Dialog({ act, close }) {
       ${is.busy && html`<p class="quiet">Sent. Waiting for the answer…</p>`}
       <p role="status">${is.done}${is.refused && html`<span class="problem"><${Sign} level="warning" /><span>${is.refused}</span></span>`}</p>
       <div class="actions">
-        ${!is.done && html`<button class=${act.name || act.destroys ? 'danger' : 'main'} disabled=${is.busy || (act.name && typed !== act.name)}>${act.submit ?? act.label}</button>`}
-        <button type="button" ref=${last} autofocus=${act.destroys} disabled=${is.busy} onClick=${() => box.current.close()}>${is.done ? 'Close' : 'Cancel'}</button>
+        ${act.run && !is.done && html`<button class=${act.name || act.destroys ? 'danger' : 'main'} disabled=${is.busy || (act.name && typed !== act.name)}>${act.submit ?? act.label}</button>`}
+        <button type="button" ref=${last} autofocus=${act.destroys} disabled=${is.busy} onClick=${() => box.current.close()}>${is.done || !act.run ? 'Close' : 'Cancel'}</button>
       </div>
     </form>
   </dialog>`;
@@ -136,6 +145,7 @@ export function OpenDialog() {
  * shell's `line`, and `run`, which returns the outcome in words. Optional: `fields` to fill in, whose values go to `line`, `run` and
  * `next`; the `name` to type, or `destroys` for a single item; the `submit` button's text; the address to go to `next`; advice
  * `ifUnknown` whether it was done. A field may `convert` the others when it changes. `run` also gets an id for deduplication.
+ * Without `run`, the dialog only explains.
  */
 export function Act({ act }) {
   const latest = useRef();

@@ -1,5 +1,6 @@
 // A namespace's settings, and what can be done with it and its keys.
 
+import { unlessProtected } from './act.js';
 import { cache, createNew, creation } from './calls.js';
 import { operand, quoted } from './health.js';
 import { to } from './route.js';
@@ -55,16 +56,19 @@ export function editNamespace({ name, settings: present, revision }) {
   };
 }
 
-export const removeNamespace = ({ name }) => ({
-  label: 'Delete namespace',
-  needs: ['cache', 'admin', name],
-  title: `Delete ${name} and all its keys`,
-  words: 'This cannot be undone.',
-  name,
-  line: `lockstepctl cache ns rm ${operand(name)}`,
-  run: () => cache('DeleteNamespace', { name }).then(() => 'Deleted.'),
-  next: () => to('cache'),
-});
+export function removeNamespace(namespace) {
+  const { name } = namespace;
+  return unlessProtected(namespace, (option) => `lockstepctl cache ns update ${option} ${operand(name)}`, {
+    label: 'Delete namespace',
+    needs: ['cache', 'admin', name],
+    title: `Delete ${name} and all its keys`,
+    words: 'This cannot be undone.',
+    name,
+    line: `lockstepctl cache ns rm ${operand(name)}`,
+    run: () => cache('DeleteNamespace', { name }).then(() => 'Deleted.'),
+    next: () => to('cache'),
+  });
+}
 
 /** A key, in base64, as part of an address: as text if it is text. */
 export function keyAddress(key) {

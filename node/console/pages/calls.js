@@ -102,6 +102,7 @@ export const sessionCall = (method, message, signal) => call(`lockstep.session.v
 export const locks = (method, message, signal) => call(`lockstep.lock.v1.LockService/${method}`, message, signal);
 export const queues = (method, message, signal) => call(`lockstep.queue.v1.QueueService/${method}`, message, signal);
 export const topics = (method, message, signal) => call(`lockstep.queue.v1.TopicService/${method}`, message, signal);
+export const schedules = (method, message, signal) => call(`lockstep.queue.v1.ScheduleService/${method}`, message, signal);
 export const cache = (method, message, signal) => call(`lockstep.cache.v1.CacheService/${method}`, message, signal);
 export const diagnostics = (method, message, signal) => call(`lockstep.diagnostics.v1.DiagnosticsService/${method}`, message, signal);
 /** A page of queues by name, with their current depths. */

@@ -57,7 +57,7 @@ const SlowLog = ({ scripts, requests, now }) => html`
     ${scripts.map((one) => html`<${SlowRow} key=${one.id} of=${one} what=${one.script} now=${now} />`)}
   <//>`}
   <${Table} caption="Slow requests" columns=${['Operation', ...numbers('Took'), ...SLOW_COLUMNS, ...numbers('Count'), 'During script']}>
-    ${requests.length === 0 && html`<${Nothing} columns="10">No request was slow.<//>`}
+    ${requests.length === 0 && html`<${Nothing} columns="10">No request that you may see was slow.<//>`}
     ${requests.map(
       (one) => html`<${SlowRow} key=${one.id} of=${one} what=${one.operation} now=${now}>
         <td class="number">${count(one.count)}</td>
@@ -71,7 +71,7 @@ const Item = ({ of, children }) => html`<tr><td>${kindOf(of)}</td><th scope="row
 
 const Hottest = ({ items }) => html`
   <${Table} caption="Hottest" columns=${['Kind', 'Name', 'Key', ...numbers('Per second')]}>
-    ${items.length === 0 && html`<${Nothing} columns="4">Nothing was used often in the last minute.<//>`}
+    ${items.length === 0 && html`<${Nothing} columns="4">Nothing that you may see was used often in the last minute.<//>`}
     ${items.map((one) => html`<${Item} of=${one}><td class="number">${count(Math.ceil(one.perSecond))}</td><//>`)}
   <//>
 `;
@@ -80,7 +80,7 @@ const has = (item) => (UNITS[item.kind] && (item.kind !== 'KIND_KEY' || item.cou
 
 const Largest = ({ items }) => html`
   <${Table} caption="Largest" columns=${['Kind', 'Name', 'Key', ...numbers('Has', 'Payload', 'Memory')]}>
-    ${items.length === 0 && html`<${Nothing} columns="6">Nothing holds data yet.<//>`}
+    ${items.length === 0 && html`<${Nothing} columns="6">Nothing that you may see holds data.<//>`}
     ${items.map(
       (one) => html`<${Item} of=${one}>
         <td class="number">${has(one)}</td>

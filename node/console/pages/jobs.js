@@ -6,7 +6,7 @@ import { Nothing, Pager, Prefix, Problem, Sign, Table, numbers } from './element
 import { Session, useLabels } from './holders.js';
 import { useLive } from './live.js';
 import { replace, to } from './route.js';
-import { date, span } from './words.js';
+import { dateIn, span } from './words.js';
 
 const PAGE_SIZE = 100;
 /** The page knows the node's time only to within this much. */
@@ -69,8 +69,8 @@ function period({ cron, timeZone, periodMs }) {
 const Row = ({ job, labels, now }) => html`<tr>
   <th scope="row"><a href=${to('locks', { lock: job.name })}>${job.name}</a></th>
   <td class="number">${period(job)}</td>
-  <td>${job.completedMs === '0' ? 'none' : date(job.completedMs)}</td>
-  <td title=${date(job.dueMs)}><${Next} job=${job} now=${now} /></td>
+  <td>${job.completedMs === '0' ? 'none' : dateIn(job.completedMs, job.timeZone)}</td>
+  <td title=${dateIn(job.dueMs, job.timeZone)}><${Next} job=${job} now=${now} /></td>
   <td>${lastRun(job, now)}</td>
   <td>${job.holder ? html`<${Session} id=${job.holder.sessionId} labels=${labels} at=${{}} />` : '–'}</td>
 </tr>`;

@@ -1,12 +1,17 @@
 // The first page: is it healthy, if not what is wrong, and what to do.
 
 import { html } from './view.js';
-import { queueSummary } from './calls.js';
+import { queueSummary, schedules } from './calls.js';
 import { Command, Figure, inAWord, Nothing, Sign, Table, Usage, numbers } from './elements.js';
 import { isDrained, problemsOf } from './health.js';
 import { useLive } from './live.js';
 import { to } from './route.js';
 import { bytes, clock, count, several, span, staleness } from './words.js';
+
+/** A cluster has no more, so one page has them all. */
+const MAX_SCHEDULES = 1_000;
+/** How often they are listed. */
+const SCHEDULES_MS = 10_000;
 
 const STATES = {
   lost: ['down', 'lost'],
@@ -87,6 +92,8 @@ const Nodes = ({ status }) => html`
 
 function Figures({ status, findings }) {
   const seen = useLive((signal) => queueSummary({}, signal));
+  const listed = useLive((signal) => schedules('ListSchedules', { pageSize: MAX_SCHEDULES, readableOnly: true }, signal), '', SCHEDULES_MS);
+  const failing = listed.data?.schedules.filter((one) => one.error && !one.paused) ?? [];
   const needed = status.nodes.filter((node) => !isDrained(node));
   const ready = needed.filter((node) => node.ready && node.reachable).length;
   const led = status.shards.filter((shard) => shard.leader !== '0').length;
@@ -103,6 +110,7 @@ function Figures({ status, findings }) {
       <${Figure} name="Messages ready" value=${all ? count(all.ready) : '–'} note=${all && all.ready + all.delayed + all.inFlight > 0 && `oldest ${span(all.oldestAgeMs)}`} />
       <${Figure} name="Dead messages" value=${all ? count(all.dead) : '–'} level=${all?.dead > 0 && 'warning'} note=${all?.dead > 0 && html`<a href=${to('queues', { order: 'dead' })}>by queue</a>`} />
       <${Figure} name="Payload in queues" value=${all ? bytes(all.bytes) : '–'} note=${all && staleness(seen.data.ageMs)} />
+      ${failing.length > 0 && html`<${Figure} name="Failing schedules" value=${count(failing.length)} level="warning" note=${html`<a href=${to('schedules')}>see why</a>`} />`}
     </dl>
   `;
 }

@@ -1,5 +1,6 @@
 // A queue's settings, and what can be done with it.
 
+import { unlessProtected } from './act.js';
 import { Fault, createNew, creation, queues } from './calls.js';
 import { operand, quoted } from './health.js';
 import { publishing } from './publish.js';
@@ -117,16 +118,19 @@ export const purge = ({ name }, received) => ({
   run: () => queues('Purge', { queue: name }).then(deleted),
 });
 
-export const remove = ({ name }) => ({
-  label: 'Delete queue',
-  needs: ['queue', 'admin', name],
-  title: `Delete ${name} and all its messages`,
-  words: 'This cannot be undone. Its consumers and producers get an error.',
-  name,
-  line: queueCommand('rm', name),
-  run: () => queues('DeleteQueue', { name }).then(() => 'Deleted.'),
-  next: () => to('queues'),
-});
+export function remove(queue) {
+  const { name } = queue;
+  return unlessProtected(queue, (option) => queueCommand(`update ${option}`, name), {
+    label: 'Delete queue',
+    needs: ['queue', 'admin', name],
+    title: `Delete ${name} and all its messages`,
+    words: 'This cannot be undone. Its consumers and producers get an error.',
+    name,
+    line: queueCommand('rm', name),
+    run: () => queues('DeleteQueue', { name }).then(() => 'Deleted.'),
+    next: () => to('queues'),
+  });
+}
 
 export const redriveAll = (name) => ({
   label: 'Redrive all',

@@ -2,17 +2,16 @@
 
 import { html } from './view.js';
 import { Act, Actions } from './act.js';
-import { call } from './calls.js';
+import { schedules } from './calls.js';
 import { Nothing, Pager, Problem, Sign, Table, numbers } from './elements.js';
 import { quoted } from './health.js';
 import { useLive } from './live.js';
 import { parseHeaders } from './publish.js';
 import { to } from './route.js';
-import { count, date, span, toBytes } from './words.js';
+import { count, dateIn, span, toBytes } from './words.js';
 
 const PAGE_SIZE = 50;
 
-const schedules = (method, message, signal) => call(`lockstep.queue.v1.ScheduleService/${method}`, message, signal);
 const command = (verb, name) => `lockstepctl schedule ${verb} ${name.startsWith('-') ? '-- ' : ''}${quoted(name)}`;
 
 const put = {
@@ -84,8 +83,8 @@ function Row({ schedule, now }) {
     <th scope="row">${name}</th>
     <td><code>${cron}</code> ${timeZone}</td>
     <td>${queue ? html`queue <a href=${to('queues', { queue })}>${queue}</a>` : html`topic <a href=${to('topics', { topic })}>${topic}</a>`}</td>
-    <td>${lastMs === '0' ? 'none' : date(lastMs)}</td>
-    <td class="wrap" title=${paused ? undefined : date(nextMs)}><${Next} schedule=${schedule} now=${now} /></td>
+    <td>${lastMs === '0' ? 'none' : dateIn(lastMs, timeZone)}</td>
+    <td class="wrap" title=${paused ? undefined : dateIn(nextMs, timeZone)}><${Next} schedule=${schedule} now=${now} /></td>
     <td class="number">${count(skipped)}</td>
     <td>${manager ? `managed by ${manager}` : html`<${Actions}>${acts}<//>`}</td>
   </tr>`;

@@ -49,6 +49,15 @@ export const clock = (at) => new Date(Number(at)).toLocaleTimeString('en-GB');
 /** `2026-12-23 14:02:05` by this machine's clock. */
 export const date = (at) => new Date(Number(at)).toLocaleString('sv-SE');
 
+/** `2026-12-23 14:02:05 Europe/Berlin`. In UTC without a zone, or if the browser's list of zones lacks it. */
+export function dateIn(at, timeZone = 'UTC') {
+  try {
+    return `${new Date(Number(at)).toLocaleString('sv-SE', { timeZone })} ${timeZone}`;
+  } catch {
+    return dateIn(at);
+  }
+}
+
 /** What there is of a text that is too long to show. */
 export const beginning = (words, most) => (words.length > most ? `${words.slice(0, most)} …` : words);
 

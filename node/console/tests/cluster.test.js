@@ -134,11 +134,13 @@ test('a viewer of the overview asks for one summary every two seconds, and nothi
   const summaries = summariesOf(calls);
   // Browsers round their clocks.
   for (const [at, next] of summaries.slice(1).entries()) assert.ok(next.at - summaries[at].at > 1_990, JSON.stringify(summaries));
-  // The status is asked for only if its stream falls silent, the caller every 30 s, and quotas every 10 s.
-  const others = calls.filter((call) => !summaries.includes(call) && !/(GetStatus|WhoAmI|ListQuotas)$/.test(call.path));
+  // The status is asked for only if its stream falls silent, the caller every 30 s, and quotas and schedules every 10 s.
+  const others = calls.filter((call) => !summaries.includes(call) && !/(GetStatus|WhoAmI|ListQuotas|ListSchedules)$/.test(call.path));
   assert.deepEqual(others, []);
-  const quotas = calls.filter(({ path }) => path.endsWith('ListQuotas'));
-  for (const [at, next] of quotas.slice(1).entries()) assert.ok(next.at - quotas[at].at > 9_990, JSON.stringify(quotas));
+  for (const method of ['ListQuotas', 'ListSchedules']) {
+    const lists = calls.filter(({ path }) => path.endsWith(method));
+    for (const [at, next] of lists.slice(1).entries()) assert.ok(next.at - lists[at].at > 9_990, JSON.stringify(lists));
+  }
 });
 
 test('the list of ten thousand queues loads one page, and does not wait for their totals', { skip }, async () => {

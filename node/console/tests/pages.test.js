@@ -127,11 +127,67 @@ test('a job is on schedule, running, failed or ahead of its time', async () => {
   const look = async (page) =>
     assert.deepEqual(await jobRows(page), [
       ['billing/export', '1 h', 'none', 'overdue by 3 h 2 min', 'failed', '–'],
-      ['cleanup', '1 h', '2026-03-14 14:00:00', 'in 57 min', 'completed', '–'],
-      ['digest', '1 h', '2026-03-15 14:00:00', 'in 1 d: a clock is or was wrong', 'completed', '–'],
-      ['migrate/schema', '1 h', '2026-03-14 13:00:00', 'due for 2 min', 'running for 12 min', 'invoice-export/8 on batch-1'],
+      ['cleanup', '1 h', '2026-03-14 14:00:00 UTC', 'in 57 min', 'completed', '–'],
+      ['digest', '1 h', '2026-03-15 14:00:00 UTC', 'in 1 d: a clock is or was wrong', 'completed', '–'],
+      ['migrate/schema', '1 h', '2026-03-14 13:00:00 UTC', 'due for 2 min', 'running for 12 min', 'invoice-export/8 on batch-1'],
     ]);
-  await on(fixtures.healthy, 'jobs', look, { timezoneId: 'UTC' });
+  await on(fixtures.healthy, 'jobs', look, { timezoneId: 'Asia/Tokyo' });
+});
+
+const SCHEDULES = 'lockstep.queue.v1.ScheduleService/ListSchedules';
+
+function schedule(name, timeZone, more) {
+  const times = { lastMs: String(NOW), nextMs: String(NOW + 86_400_000) };
+  return { name, spec: { cron: '2 15 * * *', timeZone, queue: 'mails' }, skipped: '0', ...times, ...more };
+}
+
+test('the times of schedules and jobs are in their own zone, and name it', async () => {
+  const job = { ...fixtures.healthy[RECORDS]({}).records[1], cron: '0 * * * *', timeZone: 'Europe/Berlin' };
+  const schedules = [schedule('known', 'Europe/Berlin'), schedule('new', 'Mars/Olympus')];
+  const fixture = { ...fixtures.healthy, [RECORDS]: { records: [job] }, [SCHEDULES]: { schedules } };
+  const times = { schedules: ['2026-03-14 15:02:00 Europe/Berlin', '2026-03-14 14:02:00 UTC'], jobs: ['2026-03-14 15:00:00 Europe/Berlin'] };
+  const look = async (page, path) => {
+    for (const name of times[path]) await page.getByRole('cell', { name }).waitFor();
+  };
+  await onEach(fixture, Object.keys(times), look, { timezoneId: 'Asia/Tokyo' });
+});
+
+test('the overview counts the schedules that fail, and leads to the cause', async () => {
+  const error = 'the queue is full';
+  const schedules = [schedule('fine', 'UTC'), schedule('full', 'UTC', { error }), schedule('off', 'UTC', { error, paused: true })];
+  await on({ ...fixtures.healthy, [SCHEDULES]: { schedules } }, 'overview', async (page) => {
+    const figure = page.locator('.figure', { hasText: 'Failing schedules' });
+    assert.equal(await figure.locator('dd').textContent(), '1see why');
+    await isAccessible(page, 'failing schedules');
+    await figure.getByRole('link').click();
+    await page.getByText(`failing: ${error}`).waitFor();
+  });
+});
+
+test('empty diagnostics claim nothing about what the user may not see', async () => {
+  const none = { scripts: [], requests: [], items: [] };
+  const calls = ['ListSlowRequests', 'ListHottest', 'ListLargest'].map((method) => [`lockstep.diagnostics.v1.DiagnosticsService/${method}`, none]);
+  await onEach({ ...fixtures.healthy, ...Object.fromEntries(calls) }, ['diagnostics'], async (page) => {
+    assert.equal(await page.getByRole('cell', { name: 'that you may see' }).count(), 3);
+  });
+});
+
+test('what is protected from deletion says so, and how to lift that', async () => {
+  const [QUEUE, NAMESPACE] = ['lockstep.queue.v1.QueueService/GetQueue', 'lockstep.cache.v1.CacheService/GetNamespace'];
+  for (const [get, kind, path, name, manager, remedy] of [
+    [QUEUE, 'queue', 'queues', 'mails', '', 'lockstepctl queue update --deletion-protection=false mails'],
+    [QUEUE, 'queue', 'queues', 'mails', 'SyncQueue shop/mails', 'in SyncQueue shop/mails, which manages it'],
+    [NAMESPACE, 'namespace', 'cache', 'flags', '', 'lockstepctl cache ns update --deletion-protection=false flags'],
+  ]) {
+    const found = fixtures.healthy[get]({ name });
+    const kept = { ...found[kind], manager, settings: { ...found[kind].settings, deletionProtection: true } };
+    await on({ ...signedIn(fixtures.healthy), [get]: { ...found, [kind]: kept } }, `${path}?${kind}=${name}`, async (page) => {
+      await page.getByRole('button', { name: `Delete ${kind}…` }).click();
+      const dialog = page.getByRole('dialog', { name: `${name} is protected from deletion` });
+      await dialog.getByText(remedy).waitFor();
+      assert.deepEqual(await dialog.locator('input, .actions button').allTextContents(), ['Close']);
+    });
+  }
 });
 
 test('jobs are on the first page, although many semaphores sort before them', async () => {

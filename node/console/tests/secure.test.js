@@ -285,6 +285,9 @@ test('a schedule publishes, says why it fails, and is paused and deleted', { ski
     await act(page, 'Add schedule', /Saved/, { ...form, 'Cron expression': '* * * * * *' });
     await page.getByRole('row', { name: /^tick .* UTC queue ticks .*failing: / }).waitFor();
     await isAccessible(page, 'schedules');
+    await page.getByRole('link', { name: 'Overview' }).click();
+    await page.locator('.figure', { hasText: 'Failing schedules' }).getByRole('link').click();
+    await page.getByRole('row', { name: /^tick / }).waitFor();
     assert.deepEqual((await described('queue', 'peek', 'ticks')).messages.map(({ data }) => data), ['now']);
     await act(page, 'Pause', /Paused/);
     await act(page, 'Resume', /Resumed/);
