@@ -51,7 +51,7 @@ impl LimitedQueues {
     }
 }
 
-/// See the module.
+/// The limited queues, and the failures that count against their limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct LeaseLimits {
     queues: LimitedQueues,

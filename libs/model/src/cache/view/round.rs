@@ -382,6 +382,10 @@ impl View {
             }
             steps.push((slot.key, KeyStep { expected, write }));
         }
+        debug_assert!(
+            steps.is_sorted_by(|one, next| one.0 < next.0),
+            "collections and answers name their keys by position"
+        );
         finished.transaction = Transaction(steps.into_iter().collect());
         finished
     }

@@ -64,7 +64,7 @@ pub(super) struct JobResult {
     pub(super) awaits_peers: bool,
 }
 
-/// See the module.
+/// The replies and events of a batch, until its commit releases them.
 #[derive(Default)]
 pub(super) struct BatchResults {
     pub(super) ran: Vec<JobResult>,
@@ -183,6 +183,7 @@ impl BatchResults {
         let Some(database) = self.database.filter(|_| !written.is_empty()) else {
             return;
         };
+        debug_assert!(self.writers.is_sorted_by_key(|(sequence, _)| *sequence));
         let writer = |found: &Found| {
             let at = self
                 .writers

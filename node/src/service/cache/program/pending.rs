@@ -66,6 +66,7 @@ impl Pending {
 
     /// This is proposed. Returns what [`Self::remove`] takes.
     pub(super) fn add(&mut self, commit: PendingCommit) -> u64 {
+        debug_assert!(commit.written.is_sorted_by(|one, next| one.0 < next.0));
         self.last += 1;
         self.commits.push((self.last, commit));
         self.last

@@ -52,7 +52,7 @@ pub(crate) struct Job {
 /// The receiving end of a queue.
 pub(crate) type Queue = mpsc::UnboundedReceiver<Job>;
 
-/// See the module.
+/// The queues of all namespaces, and the ids that their programs use.
 pub(crate) struct Programs {
     queues: RwLock<HashMap<(ShardId, NamespaceId), mpsc::UnboundedSender<Job>>>,
     room: Arc<Semaphore>,
@@ -99,6 +99,7 @@ impl Programs {
         memory: &Arc<Memory>,
         task: Arc<Task>,
     ) -> Option<(Job, oneshot::Receiver<Outcome>)> {
+        debug_assert!(task.keys.is_sorted_by(|one, next| one < next));
         let bytes = task.weight();
         // The programs of other nodes are charged to those nodes' pools, which do not shrink with this one's.
         let waiting = MAX_WAITING_BYTES - self.room.available_permits();

@@ -12,7 +12,7 @@ use lockstep_model::cache::store::receipt::{MAX_REPLY_BYTES, ProgramId, Receipt,
 /// A reply of up to so many bytes needs no room, so that others' large replies cost ordinary commands nothing in a failover.
 const SMALL_REPLY_BYTES: usize = 16 << 10;
 
-/// See the module.
+/// The receipts that a batch will commit.
 pub(super) struct Receipts {
     by_slot: BTreeMap<SlotId, Receipt>,
     /// Bytes that are left for large replies.

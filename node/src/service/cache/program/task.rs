@@ -115,7 +115,7 @@ pub(crate) struct Fence {
 /// Each with true if it was held when the runner had reserved the keys.
 pub(crate) type Fences = BTreeMap<Fence, bool>;
 
-/// See the module.
+/// A program with its keys, its identity and its deadline.
 #[derive(Clone)]
 pub(crate) struct Task {
     /// None if it needs no receipt.

@@ -57,6 +57,7 @@ impl Window {
 
     pub(super) fn start(self: &Arc<Self>, jobs: usize) -> WindowPermit {
         let mut load = self.load.lock();
+        debug_assert!(load.batches < MAX_BATCHES, "a batch is gathered first");
         load.batches += 1;
         load.jobs += jobs;
         let window = Arc::clone(self);
