@@ -142,7 +142,7 @@ async fn queues_are_looked_after() {
     let row: Vec<&str> = table.lines().nth(1).unwrap().split_whitespace().collect();
     assert_eq!(
         row,
-        ["q", "2", "0", "0", "0", "1m05s", "0", "paused", "0"],
+        ["q", "2", "0", "0", "0", "1m05s", "0", "paused", "0", "0"],
         "{table}"
     );
     let described = json(&run(&fake, &["queue", "describe", "q", "-o", "json"]).await);

@@ -47,7 +47,7 @@ _NODE_IS_AWAY = frozenset(
 # A node says nothing about a method that it does not know.
 _UNKNOWN_CALL = "the node does not know this call: it runs an older release than this client; upgrade the cluster"
 # In TLS 1.3 a node refuses a certificate after the handshake. gRPC only logs that alert, and reports damaged data.
-_TLS_ALERT = "TSI_DATA_CORRUPTED"
+_TLS_ALERT = "(TSI_DATA_CORRUPTED)"
 _CERTIFICATE_REFUSED = (
     "the node probably refuses this client's certificate: if it is revoked, expired or of another cluster, get a new "
     "one; `lockstepctl whoami` with that certificate says why"

@@ -114,6 +114,7 @@ impl Recorded {
             let mut answer = line["answer"].take();
             shorten_scores(&mut answer);
             add_active_times(&mut answer);
+            add_unused_partitions(&mut answer);
             Ok((asked, answer))
         });
         answers.collect()
@@ -251,6 +252,19 @@ fn recount_hashes(asked: &str, then: &mut Value) {
     };
     let bytes = then["bytes"].as_u64().expect("a size");
     then["bytes"] = (bytes - hashes * (192 + fields * (24 - 4))).into();
+}
+
+/// Releases left out the partitions of a queue that had never been used.
+fn add_unused_partitions(answer: &mut Value) {
+    let count = answer["settings"]["partitions"].as_u64().unwrap_or(0);
+    let Some(listed) = answer.get_mut("partitions").and_then(Value::as_array_mut) else {
+        return;
+    };
+    for (at, number) in (0..count).enumerate() {
+        if listed.get(at).is_none_or(|it| it["partition"] != number) {
+            listed.insert(at, json!({"partition": number, "published": 0, "ready": 0}));
+        }
+    }
 }
 
 /// Equal, but for ages, estimates of memory, and fields that were added since.
