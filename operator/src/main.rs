@@ -44,7 +44,7 @@ enum Command {
     },
     /// Move a backup: the Jobs of the operator run this.
     #[command(subcommand)]
-    Transfer(transfer::Command),
+    Transfer(Box<transfer::Command>),
 }
 
 fn main() -> ExitCode {
